@@ -203,14 +203,14 @@ func (b *Bootstrap) withKeys(names []string) string {
 // join decides whether the node joins the cluster of a peer.
 func (b *Bootstrap) join(peer string, a PeerInfo) {
 	m := a.Member
-	if b.formed == nil || m.Index >= b.formed.Index {
+	if b.formed == nil || !m.olderThan(b.formed) {
 		b.formed = m
 	}
 	me, ok := m.byName(b.c.Self.Node)
 	switch {
 	case m.Shards != b.c.Shards:
 		b.refuse("cluster %q was formed with shards: %d, but the file has shards: %d; the number of shards cannot be changed", b.c.Cluster, m.Shards, b.c.Shards)
-	case !ok || m.Index < b.formed.Index || !me.State.Wanted() && me.UID != b.c.Self.nextUID():
+	case !ok || m.olderThan(b.formed) || !me.State.Wanted() && me.UID != b.c.Self.nextUID():
 	case me.UID == "":
 		// This node is new, or was stopped when the cluster was formed, so the cluster does not know
 		// its uid yet. Keep waiting: the peer writes this node's uid into the catalogue, and a later

@@ -13,6 +13,7 @@ import (
 	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/member/internal/layout"
 	"github.com/wiber/wiber/member/internal/move"
+	"github.com/wiber/wiber/member/internal/recovery"
 	"github.com/wiber/wiber/member/internal/storage"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
@@ -44,6 +45,7 @@ type Engine struct {
 	followedLevel topics.Level // of the catalogue; guarded by the lock of its group
 	host          *raftnode.Host
 	mover         *move.Mover
+	survivor      *recovery.Survivor
 	groups        *group.Set
 	cat           *catalogue.Copy
 	publisher     publisher
@@ -131,6 +133,9 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 	if err := e.startKeeper(); err != nil {
 		return nil, err
 	}
+	if err := e.startSurvivor(); err != nil {
+		return nil, err
+	}
 	if err := e.groups.Start(e.starts.inLog); err != nil {
 		return nil, err
 	}
@@ -215,6 +220,7 @@ func (e *Engine) Tick() {
 	if !e.c.ReadOnly {
 		e.starts.record(e.groups.Catalogue())
 		e.cat.Tick()
+		survivingNode{e}.record()
 		e.mover.Tick()
 		for _, id := range e.keeper.TakeUnserved() {
 			e.host.HandOver(id)

@@ -153,7 +153,7 @@ func (f *Folder) update(change func(*Identity)) error {
 // node rejoins as a new replica), Join first moves the folder's old files aside.
 func (f *Folder) Join(m *Membership) error {
 	// Older programs would take all nodes for founders.
-	if m.Revision > 0 {
+	if m.Revision > 0 || m.RecoveryID > 0 {
 		if err := f.meta.Raise(topics.LayoutLevel); err != nil {
 			return err
 		}
@@ -164,8 +164,8 @@ func (f *Folder) Join(m *Membership) error {
 	return f.update(func(id *Identity) { id.Member = m })
 }
 
-// Remember stores a newer view of the cluster's nodes, for the next start. The raft id and the uid
-// of the folder's own node stay as they are.
+// Remember stores a newer view of the cluster's nodes, for the next start. The recovery id, and the
+// raft id and the uid of the folder's own node stay as they are.
 func (f *Folder) Remember(m *Membership) error {
 	id, next := f.Identity(), *m
 	own, _ := id.Member.byName(id.Node)
@@ -175,13 +175,13 @@ func (f *Folder) Remember(m *Membership) error {
 			n.RaftID, n.UID = own.RaftID, own.UID
 		}
 	}
-	if next.Revision == id.Member.Revision && slices.Equal(next.Nodes, id.Member.Nodes) {
+	if next.Revision == id.Member.Revision && next.Recovery == id.Member.Recovery && slices.Equal(next.Nodes, id.Member.Nodes) {
 		return nil
 	}
 	if err := f.meta.Raise(topics.LayoutLevel); err != nil {
 		return err
 	}
-	return f.update(func(id *Identity) { id.Member = &next })
+	return f.update(func(id *Identity) { next.RecoveryID, id.Member = id.Member.RecoveryID, &next })
 }
 
 // CountStart chooses the start number (Identity.Start) for this run of the node, and writes the

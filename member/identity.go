@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -35,11 +36,20 @@ type Membership struct {
 	Nodes     []NodeIdentity `json:"nodes"` // in the order of their numbers, including removed ones
 	// Level is the feature level with which the cluster was formed. It is 0 for level 1.
 	Level topics.Level `json:"level,omitempty"`
-	// Founders, Revision and Index are those of the topics.Layout that Nodes is a copy of. They are 0
-	// until the cluster's nodes are changed, and all of Nodes are then founders.
+	// Founders, Revision, Recovery and Index are those of the topics.Layout that Nodes is a copy of.
+	// They are 0 until the cluster's nodes are changed, and all of Nodes are then founders.
 	Founders int    `json:"founders,omitempty"`
 	Revision uint64 `json:"revision,omitempty"`
+	Recovery uint64 `json:"recovery,omitempty"`
 	Index    uint64 `json:"index,omitempty"`
+	// RecoveryID identifies the last recovery from a lost majority that the folder has taken part in,
+	// or has joined after. Nodes with different values do not connect.
+	RecoveryID uint64 `json:"recoveryId,omitempty"`
+}
+
+// olderThan reports whether m describes an earlier state of the cluster than other.
+func (m *Membership) olderThan(other *Membership) bool {
+	return cmp.Or(cmp.Compare(m.RecoveryID, other.RecoveryID), cmp.Compare(m.Recovery, other.Recovery), cmp.Compare(m.Index, other.Index)) < 0
 }
 
 // Present returns the nodes that have not been removed.
@@ -67,7 +77,7 @@ func (m *Membership) layout(file ...v1alpha1.NodeSpec) *layout.Layout {
 			nodes[i].Address = addressOf(file[j])
 		}
 	}
-	return layout.From(layout.Origin{Founders: m.Founders, Revision: m.Revision, Index: m.Index}, nodes, m.Shards)
+	return layout.From(layout.Origin{Founders: m.Founders, Revision: m.Revision, Recovery: m.Recovery, Index: m.Index}, nodes, m.Shards)
 }
 
 // byName returns the node with a name.

@@ -38,7 +38,8 @@ func (e *Engine) replace(name string, from, to UID) {
 // catalogue. Each node has the address at which this node tries to reach it.
 func (e *Engine) Membership() *Membership {
 	m, l := *e.member, e.layout()
-	m.Nodes, m.Founders, m.Revision, m.Index = nil, l.Origin().Founders, l.Origin().Revision, l.Origin().Index
+	o := l.Origin()
+	m.Nodes, m.Founders, m.Revision, m.Recovery, m.Index = nil, o.Founders, o.Revision, o.Recovery, o.Index
 	for _, n := range l.All() {
 		m.Nodes = append(m.Nodes, NodeIdentity{Name: n.Name, RaftID: n.RaftID, UID: UID(n.UID), State: n.State, Address: n.Address})
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/wiber/wiber/member/gossip"
 	"github.com/wiber/wiber/member/internal/catalogue"
 	"github.com/wiber/wiber/member/internal/group"
+	"github.com/wiber/wiber/member/internal/recovery"
 	"github.com/wiber/wiber/member/internal/watchdog"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/vfs"
@@ -191,6 +192,11 @@ func runOnce(ctx context.Context, o Options) (again bool, err error) {
 	}
 	defer n.ports.close()
 	err = n.run(ctx)
+	if errors.Is(err, recovery.ErrRestart) {
+		n.log.Warn("restarting to recover from a lost majority")
+		o.process.resume.Store(!n.exit.isRequested())
+		return false, nil
+	}
 	lost, ok := errors.AsType[*LostError](err)
 	if !ok {
 		return false, err
@@ -345,7 +351,7 @@ func (n *node) run(ctx context.Context) (err error) {
 	wg.Go(func() { n.watchLoop(hard) })
 	limited := loglimit.New(n.log) // rate-limited, for log lines that any client can cause
 	peers := &peerPort{ln: n.ports.peer, key: n.o.Key, clock: n.clock, reply: n.reply, warn: limited.Warn,
-		gossip: n.gossipStream, links: func(c net.Conn) { n.links.serve(hard, c) }}
+		gossip: n.gossipStream, recovery: n.serveRecovery, links: func(c net.Conn) { n.links.serve(hard, c) }}
 	start(func() error { return peers.serve(hard) })
 	n.packets = newPacketPort(n.ports.packets, n.clock, limited.Warn, gossip.FirstByte, timesvc.ProbeByte)
 	wg.Go(func() { n.packets.serve(hard) })

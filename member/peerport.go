@@ -36,7 +36,7 @@ const (
 )
 
 // peerPort accepts connections from peers. A peer must prove that it has the key. The first byte of
-// a connection then says what the connection is for: joining the cluster, gossip, or a raft link.
+// a connection then says what the connection is for: joining, gossip, a recovery or a raft link.
 // peerPort itself answers the requests to join. It passes the other connections to their handlers.
 type peerPort struct {
 	ln    net.Listener
@@ -44,10 +44,10 @@ type peerPort struct {
 	clock timesvc.Clock
 	reply func(PeerInfo) PeerInfo
 	warn  func(what string, args ...any) // rate-limited
-	// gossip and links are the handlers for gossip and for raft links. A handler takes ownership of
-	// the connection, and can still read its first byte.
-	gossip func(net.Conn)
-	links  func(net.Conn)
+	// A handler takes ownership of the connection, and can still read its first byte.
+	recovery func(net.Conn)
+	gossip   func(net.Conn)
+	links    func(net.Conn)
 
 	mu      sync.Mutex // guards the fields below
 	conns   map[net.Conn]bool
@@ -115,6 +115,8 @@ func (p *peerPort) hand(ctx context.Context, raw net.Conn) {
 		take := p.links
 		if first == gossip.FirstByte && p.gossip != nil {
 			take = p.gossip
+		} else if first == recoveryByte && p.recovery != nil {
+			take = p.recovery
 		}
 		if cut() {
 			p.handedOver(raw)

@@ -77,7 +77,7 @@ func gossipPeers(peers map[uint64]v1alpha1.NodeSpec) map[string]string {
 // clockVoters returns the numbers of the nodes whose clocks make the cluster's time: the voters of
 // the catalogue.
 func (e *Engine) clockVoters(l *layout.Layout) []uint64 {
-	if (movingNode{e}).Layout().Index < l.Origin().Index { // the catalogue still has earlier voters
+	if l.Origin().After(new(movingNode{e}.Layout())) { // the catalogue still has earlier voters
 		return likelyVoters(l)
 	}
 	var voters []uint64

@@ -24,7 +24,14 @@ func (n movingNode) Layout() (l topics.Layout) {
 	return l
 }
 
-func (n movingNode) Held() []raftnode.GroupID { return n.e.layout().Held() }
+// Held returns no groups until the catalogue has recorded the last recovery, because their targets
+// still have the lost nodes.
+func (n movingNode) Held() []raftnode.GroupID {
+	if l := n.e.layout(); l.Origin().Recovery >= n.e.survivor.ID().Number() {
+		return l.Held()
+	}
+	return nil
+}
 
 func (n movingNode) Assignment(id raftnode.GroupID) (topics.Assignment, bool) {
 	return n.e.groups.Get(id).Assignment()
@@ -60,8 +67,8 @@ func (n movingNode) Unfit(node topics.Node) string {
 // Layout returns the cluster's nodes and their states, as far as this node knows them.
 func (e *Engine) Layout() nodestatus.Layout {
 	l, known := movingNode{e}.Layout(), e.layout()
-	if o := known.Origin(); len(l.Nodes) == 0 || l.Index < o.Index { // the folder knows more than the catalogue
-		l = topics.Layout{Revision: o.Revision, Index: o.Index}
+	if o := known.Origin(); len(l.Nodes) == 0 || o.After(&l) { // the folder knows more than the catalogue
+		l = topics.Layout{Revision: o.Revision, Recovery: o.Recovery, Index: o.Index}
 		for _, n := range known.All() {
 			l.Nodes = append(l.Nodes, topics.Node{Name: n.Name, RaftID: n.RaftID, State: n.State})
 		}
@@ -70,7 +77,7 @@ func (e *Engine) Layout() nodestatus.Layout {
 }
 
 func (e *Engine) describeLayout(l *topics.Layout) nodestatus.Layout {
-	out := nodestatus.Layout{Revision: l.Revision, Index: l.Index, Moving: len(l.Moving)}
+	out := nodestatus.Layout{Revision: l.Revision, Recovery: l.Recovery, Index: l.Index, Moving: len(l.Moving)}
 	for _, n := range l.Nodes {
 		a := n.Address
 		if known, ok := e.layout().Node(n.RaftID); ok && a.Host == "" {

@@ -103,6 +103,7 @@ func (e *Engine) checkSession(peer uint64, from topics.ForwardingSession) error 
 func (e *Engine) Greetings(r transport.Receiver, stop func(error)) transport.Receiver {
 	r.OnFirst = e.starts.takesPart
 	r.Hello = e.hello
+	r.OnRecovery = func(peer, theirs uint64) { survivingNode{e}.greeted(peer, theirs, stop) }
 	r.Accept = func(peer uint64, h transport.Hello) error {
 		if err := e.compare(peer, h.Known); err != nil {
 			stop(refusal(err))
@@ -134,7 +135,7 @@ func (e *Engine) Greetings(r transport.Receiver, stop func(error)) transport.Rec
 // those on, a wrong value would circulate in the cluster forever.
 func (e *Engine) hello(peer uint64) transport.Hello {
 	id, groups := e.newestID(peer), len(e.groups.Senders())
-	h := transport.Hello{Committed: make([]uint64, groups), Level: uint16(e.levels.own),
+	h := transport.Hello{Committed: make([]uint64, groups), Level: uint16(e.levels.own), Recovery: uint64(e.survivor.ID()),
 		Known: transport.Known{ID: id, Start: uint64(e.NewestStart(id)), Synced: make([]uint64, groups)}}
 	for _, g := range e.groups.All() {
 		h.Committed[g.ID()], h.Known.Synced[g.ID()] = g.Status().Commit, g.Acknowledged(id)

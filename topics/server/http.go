@@ -61,6 +61,7 @@ func (s *Server) routes() *web.Mux {
 	s.routeGroups(mux)
 	s.routeLevel(mux)
 	s.routeLayout(mux)
+	s.routeRecovery(mux)
 	mux.Route("/v1/elections", web.Get(s.getElections).For(access.NeedAny))
 	mux.Handle("/", access.NeedNothing, func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/apis/") {

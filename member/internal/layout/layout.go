@@ -58,8 +58,13 @@ type Layout struct {
 // Origin identifies the topics.Layout that a Layout is a copy of. It is zero if the cluster's nodes
 // have never changed.
 type Origin struct {
-	Founders        int
-	Revision, Index uint64
+	Founders                  int
+	Revision, Recovery, Index uint64
+}
+
+// After reports whether o is a later state of the catalogue than l.
+func (o Origin) After(l *topics.Layout) bool {
+	return o.Recovery > l.Recovery || o.Recovery == l.Recovery && o.Index > l.Index
 }
 
 // New returns the layout of a cluster that was formed from the nodes, which it takes over.
@@ -92,7 +97,7 @@ func (l *Layout) setNodes(all Nodes) {
 // The catalogue's addresses count only if its revision is higher, so those that l began with stay
 // until the next change of the layout.
 func (l *Layout) With(catalogue topics.Layout) *Layout {
-	if l.origin.Index > 0 && catalogue.Index <= l.origin.Index {
+	if o := l.origin; o.After(&catalogue) || o.Index > 0 && o.Index == catalogue.Index && o.Recovery == catalogue.Recovery {
 		return l
 	}
 	all := slices.Clone(l.all)
@@ -117,7 +122,7 @@ func (l *Layout) With(catalogue topics.Layout) *Layout {
 	}
 	next := *l
 	if next.setNodes(all); catalogue.Revision > 0 {
-		next.origin = Origin{Founders: int(catalogue.Founders), Revision: catalogue.Revision, Index: catalogue.Index}
+		next.origin = Origin{Founders: int(catalogue.Founders), Revision: catalogue.Revision, Recovery: catalogue.Recovery, Index: catalogue.Index}
 	}
 	return &next
 }
