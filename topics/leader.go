@@ -477,6 +477,9 @@ func (l *Leader) take(f *forming, s *inbound) bool {
 		f.closed = true
 		return false
 	}
+	if r.Kind == KindSettled { // record what the new voters have, before the previous ones may go
+		l.clock(f)
+	}
 	switch {
 	case l.broker != nil:
 		l.prepare(f, s.from, &r)

@@ -348,3 +348,18 @@ func TestRequestsAreGathered(t *testing.T) {
 		t.Fatalf("a large request waited: the entry has %v", ks)
 	}
 }
+
+// Only a Clock records what the replicas have on disk, and lets them compare their states. New
+// voters must not wait a minute for one.
+func TestClockPrecedesSettled(t *testing.T) {
+	g := newGroup(t)
+	g.leader.o.Level = func() Level { return LayoutLevel }
+	g.send1(NewAssign(Target{1, []uint64{1, 2, 3}}))
+	g.leader.o.Replicas = func() []Replica { return []Replica{{1, 1}, {2, 1}, {3, 1}} }
+	if r := g.send1(NewSettled(1)); r.Code != OK {
+		t.Fatal(r.Code)
+	}
+	if got := g.broker.Synced(3); got != 1 {
+		t.Errorf("according to the log, the new voter has synced entry %d, want 1", got)
+	}
+}
