@@ -331,12 +331,17 @@ func (e *Engine) Pump() Work {
 			w.Append = out.Append
 		}
 		w.Apply = append(w.Apply, out.Apply...)
-		if len(out.States) > 0 {
+		// Receipts and Clock commands take the voters from the status, so it must not wait for a tick.
+		if len(out.States) > 0 || slices.ContainsFunc(out.Apply, changesConf) {
 			e.publishStatus()
 		}
 		w.Held = w.Held || out.Held
 		w.Drained = w.Drained || out.Drained
 	}
+}
+
+func changesConf(a raftnode.Apply) bool {
+	return slices.ContainsFunc(a.Entries, func(e raftnode.Entry) bool { return e.Conf != nil })
 }
 
 // onState processes a change of leadership.
