@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/wiber/wiber/member"
@@ -14,7 +15,7 @@ import (
 
 // start starts the node's process.
 func (n *node) start() {
-	if n.replaced {
+	if n.replaced || n.dead {
 		return
 	}
 	n.life++
@@ -24,6 +25,8 @@ func (n *node) start() {
 	n.woken = false
 	n.held = false
 	n.checkedLevel = 0
+	n.heard, n.peers, n.following, n.left = map[uint64]int{}, nil, false, false
+	n.forgetful = n.w.scaling.previous != nil && !n.w.calm && n.w.chance(0.3)
 	n.closed = make([]closed, n.w.o.Shards+1)
 	n.wall, n.synced = 0, n.w.now+n.w.between(0, 200*time.Millisecond)
 	n.born, n.drift = n.w.now, n.w.rnd.Int64N(1001)-500
@@ -52,11 +55,15 @@ func (n *node) open() error {
 		return err
 	}
 	n.folder = folder
-	if n.identity().Member != nil {
+	if n.hasData() {
 		return n.recover()
 	}
-	n.boot = member.NewBootstrap(member.BootstrapConfig{Self: n.identity(), Cluster: "sim", Shards: n.w.o.Shards,
-		Forming: n.w.names(), All: n.w.names(), NewID: n.w.newID, Level: n.w.upgrade.program(n)})
+	c := member.BootstrapConfig{Self: n.identity(), Cluster: "sim", Shards: n.w.o.Shards,
+		All: names(n.w.founders()), NewID: n.w.newID, Level: n.w.upgrade.program(n)}
+	if slices.Contains(c.All, n.name) && n.w.moves.layout.Revision == 0 {
+		c.Forming = c.All
+	}
+	n.boot = member.NewBootstrap(c)
 	n.ask()
 	return nil
 }
@@ -69,16 +76,20 @@ func (n *node) identity() (id member.Identity) {
 	return id
 }
 
+// hasData reports whether the node's folder belongs to the cluster, and is not retired.
+func (n *node) hasData() bool { return n.identity().Member != nil && !n.identity().Retired() }
+
 // random returns a source of random bytes for the node's process.
 func (n *node) random() reader { return reader{rand.New(rand.NewPCG(n.w.rnd.Uint64(), n.id))} }
 
-// ask contacts the peers until the node has joined the cluster.
+// ask contacts all other machines until the node has joined the cluster. Some of them may have been
+// removed, and have an old layout.
 func (n *node) ask() {
 	if n.boot == nil {
 		return
 	}
-	for _, name := range n.boot.Peers() {
-		peer := n.w.byName(name)
+	for _, peer := range n.w.filter(func(o *node) bool { return o.name != n.name }) {
+		name := peer.name
 		n.after(n.w.between(time.Millisecond, 5*time.Millisecond), func() {
 			if n.boot == nil {
 				return
@@ -98,7 +109,10 @@ func (n *node) ask() {
 var errStopped = errors.New("the node is stopped")
 
 func (n *node) reply(q member.PeerInfo) member.PeerInfo {
-	a := member.PeerInfo{Cluster: "sim", Node: n.name, UID: n.identity().UID, Member: n.identity().Member}
+	a := member.PeerInfo{Cluster: "sim", Node: n.name, UID: n.identity().UID}
+	if n.hasData() {
+		a.Member = n.identity().Member
+	}
 	if n.engine != nil {
 		a = n.engine.Reply(a, q, false)
 		n.wake()
@@ -140,6 +154,10 @@ func (n *node) refused(err error) {
 		nemesis{n.w}.exposed(n)
 		return
 	}
+	if _, lost := errors.AsType[*member.LostError](err); lost && n.engine != nil && n.superseded() {
+		n.retire(err)
+		return
+	}
 	n.w.checks.refused(n, err)
 	n.die()
 }
@@ -164,11 +182,13 @@ func (n *node) recover() error {
 		Mono: func() time.Duration { return n.w.now },
 		Wake: n.wake, WakeSettle: func() { n.settleIn(n.w.diskDelay()) }, Logger: slog.New(slog.DiscardHandler),
 		DedupIDs: n.w.dedupIDs, AutoCreateTopics: true, ScrubInterval: scrubInterval, Level: n.w.upgrade.program(n),
+		Changed: n.layoutChanged, ClockFits: n.w.clockFits,
 	})
 	if err != nil {
 		return err
 	}
-	n.engine = e
+	n.engine, n.peers = e, e.Membership().Present()
+	n.layoutChanged()
 	n.startCoordinator()
 	n.w.fading.checkCheckpoint(n)
 	n.link = n.w.net.Attach(n.id, uint64(n.identity().Start), n.receiver())
@@ -193,7 +213,7 @@ func (n *node) openFailed(err error) {
 		return
 	}
 	if n.noSpace(err) {
-		if n.identity().Member != nil {
+		if n.hasData() {
 			err = n.readOnly()
 		}
 		if err == nil || n.noSpace(err) {

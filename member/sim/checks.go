@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/wiber/wiber/member"
@@ -34,6 +35,8 @@ type checks struct {
 	sent map[requestsKey]uint64
 	// promoted has the index from which a replica votes in a configuration that is not joint.
 	promoted map[replicaKey]uint64
+	folders  map[uint64]member.UID // the folder that has each raft id
+	former   map[uint64]*record    // the replicas whose nodes have got another raft id
 }
 
 type (
@@ -69,7 +72,7 @@ func newChecks(w *world) *checks {
 	return &checks{
 		w: w, leaders: map[termKey]leader{}, entries: map[indexKey]*entry{},
 		content: map[topics.Stream][]string{}, acked: map[topics.Stream]position{}, sent: map[requestsKey]uint64{},
-		promoted: map[replicaKey]uint64{},
+		promoted: map[replicaKey]uint64{}, folders: map[uint64]member.UID{}, former: map[uint64]*record{},
 	}
 }
 
@@ -100,6 +103,7 @@ func (c *checks) elected(n *node) {
 func (c *checks) sending(n *node, to uint64, m transport.Message) {
 	switch m.Kind {
 	case transport.KindRaft:
+		c.w.moves.proposing(n, raftnode.GroupID(m.Group), m.Raft.GetEntries())
 		if m.Raft.GetType().String() == "MsgVoteResp" && !m.Raft.GetReject() {
 			c.voted(n, m.Group, vote{m.Raft.GetTerm(), to})
 		}
@@ -136,6 +140,7 @@ func (c *checks) appended(n *node, recs []wal.Record) {
 		for _, e := range r.Entries {
 			n.durable[r.Group] = append(n.durable[r.Group][:e.GetIndex()-1], e.GetTerm())
 		}
+		n.commits[r.Group] = max(n.commits[r.Group], n.log.Group(r.Group).Durable().GetCommit())
 	}
 }
 
@@ -180,6 +185,7 @@ func (c *checks) recovered(n *node, log *wal.WAL) {
 // recoveredEntries checks a group's log, which ends at index last, against the entries that the
 // node is known to have synced.
 func (c *checks) recoveredEntries(n *node, id int, g *wal.Group, last uint64) bool {
+	n.commits[id] = max(g.Durable().GetCommit(), g.Base())
 	terms := make([]uint64, last)
 	for i := range terms {
 		var err error
@@ -224,6 +230,7 @@ func (c *checks) applying(n *node, a raftnode.Apply) {
 		k := indexKey{a.Group, e.Index}
 		if known := c.entries[k]; known == nil {
 			c.entries[k] = &entry{term: e.Term, since: c.w.now}
+			c.w.moves.applying(a.Group, e)
 		} else if known.term != e.Term {
 			c.fail("group %s: %s applies entry %d of term %d, and another node that of term %d", a.Group, n.name, e.Index, e.Term, known.term)
 		}
@@ -307,13 +314,8 @@ func (c *checks) acknowledged(a *attempt, r wire.Receipt) {
 		c.w.countReplacing("restored messages", 1)
 	}
 	if m.acked {
-		before := m.receipt
-		before.Synced = 0
-		before.Duplicate = false
-		r.Synced = 0
-		r.Duplicate = false
-		if before != r && r.Offset != wire.NoOffset {
-			c.fail("the receipt of %.20s was %+v, and is %+v", m.payload, before, r)
+		if lasting(m.receipt) != lasting(r) && r.Offset != wire.NoOffset {
+			c.fail("the receipt of %.20s was %+v, and is %+v", m.payload, m.receipt, r)
 		}
 		return
 	}
@@ -323,19 +325,22 @@ func (c *checks) acknowledged(a *attempt, r wire.Receipt) {
 	c.acked[m.stream] = position{max(end.next, r.Offset+1), max(end.index, r.Index)}
 }
 
-// onMajority checks that a majority has the entry of a receipt on disk (D1).
+// lasting returns a receipt without the fields that may differ when the message is sent again.
+// onMajority checks those.
+func lasting(r wire.Receipt) wire.Receipt {
+	r.Synced, r.Replicas, r.Duplicate = 0, 0, false
+	return r
+}
+
+// onMajority checks that a majority of the voters has the entry of a receipt on disk (D1). The
+// receipt must have a number of voters that the group has had since that entry.
 func (c *checks) onMajority(what string, group raftnode.GroupID, r wire.Receipt) {
-	have := 0
-	for _, n := range c.w.nodes {
-		has := func(synced [][]uint64) bool {
-			return synced != nil && r.Index > 0 && uint64(len(synced[group])) >= r.Index && synced[group][r.Index-1] == r.Term
-		}
-		if has(n.durable) || has(n.lost) {
-			have++
-		}
+	hadVoters := func(c conf) bool { return len(c.Voters) == r.Replicas }
+	if r.Synced > r.Replicas || !slices.ContainsFunc(c.w.moves.since(group, r.Index), hadVoters) {
+		c.fail("%.60s is on %d of %d replicas according to its receipt", what, r.Synced, r.Replicas)
 	}
-	if r.Offset != wire.NoOffset && have <= len(c.w.nodes)/2 {
-		c.fail("%.60s is acknowledged at index %d of group %d, but only %d nodes have it on disk", what, r.Index, group, have)
+	if r.Offset != wire.NoOffset && !c.w.moves.durable(group, r.Index, r.Term) {
+		c.fail("%.60s is acknowledged at index %d of group %d, but no majority of the voters has it on disk", what, r.Index, group)
 	}
 }
 
@@ -456,22 +461,25 @@ func (c *checks) refused(n *node, err error) {
 	c.fail("%s is refused: %v", n.name, err)
 }
 
-// joined checks that a node whose folder was erased does not rejoin under its previous raft id,
-// because it may have voted with that id (D6).
+// joined checks that a node whose folder was erased or retired does not rejoin under a previous
+// raft id, because it may have voted with that id (D6).
 func (c *checks) joined(n *node, m *member.Membership) {
-	for _, o := range m.Nodes {
-		if o.Name == n.name && o.RaftID != n.id {
-			c.fail("%s joins with raft id %d, want %d", n.name, o.RaftID, n.id)
-		}
+	id, uid := listed(m.Nodes, n), n.boot.Info().UID
+	if other, used := c.folders[id]; used && other != uid || id < n.id {
+		c.fail("%s joins with raft id %d, which another folder has had", n.name, id)
+	}
+	if c.folders[id] = uid; id != n.id {
+		n.become(id)
 	}
 }
 
-// atRest reports whether all nodes are in the same state.
+// atRest reports whether all wanted nodes are in the same state.
 func (c *checks) atRest() bool {
+	nodes := c.w.wanted()
 	for id := range raftnode.GroupID(c.w.o.Shards + 1) {
 		var chain topics.Chain
 		var at uint64
-		for i, n := range c.w.nodes {
+		for i, n := range nodes {
 			if n.engine == nil || n.altered != nil || n.erased || n.wounded != nil {
 				return false
 			}
@@ -487,7 +495,7 @@ func (c *checks) atRest() bool {
 
 // final checks each node's whole log against the sent and the acknowledged messages.
 func (c *checks) final() {
-	for _, n := range c.w.nodes {
+	for _, n := range c.w.wanted() {
 		c.finalNode(n)
 		c.w.churn.final(n)
 		c.w.growth.final(n)
@@ -498,18 +506,23 @@ func (c *checks) final() {
 	}
 }
 
-func (c *checks) finalNode(n *node) {
+// knowsSynced checks that each group's log records how much a majority of the nodes has synced.
+func (c *checks) knowsSynced(n *node) {
 	for id := range raftnode.GroupID(c.w.o.Shards + 1) {
 		known := 0
-		for _, o := range c.w.nodes {
+		for _, o := range c.w.wanted() {
 			if n.engine.Synced(id, o.id) > 0 {
 				known++
 			}
 		}
-		if known <= len(c.w.nodes)/2 {
+		if known <= len(c.w.wanted())/2 {
 			c.fail("%s knows only of %d nodes which entries of group %s they have synced", n.name, known, id)
 		}
 	}
+}
+
+func (c *checks) finalNode(n *node) {
+	c.knowsSynced(n)
 	at := map[string]uint64{} // payload -> offset
 	for _, name := range c.w.work.streams {
 		t, ok := n.engine.Topic(name.topic)

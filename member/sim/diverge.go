@@ -29,8 +29,8 @@ type alteredEntry struct {
 // other nodes. The node must stop as soon as it can compare its state with that of a majority (D5).
 // After the node has stopped, nemesis.stopped puts the original message back.
 func (m nemesis) diverge(n *node) {
-	altered := slices.ContainsFunc(m.nodes, func(o *node) bool { return o.altered != nil })
-	if len(m.nodes) < 3 || altered || !n.up || n.engine == nil {
+	altered := slices.ContainsFunc(m.present(), func(o *node) bool { return o.altered != nil || o.dead })
+	if !m.scaling.steady(3) || altered || n.superseded() || !n.up || n.engine == nil {
 		return
 	}
 	a := alteredEntry{group: 1 + m.rnd.Uint64N(uint64(m.o.Shards))}
@@ -64,7 +64,7 @@ func (m nemesis) diverge(n *node) {
 func (m nemesis) syncedByAll(n *node, group uint64) uint64 {
 	last := n.engine.Status()[group].Commit
 	ours := n.durable[group]
-	for _, o := range m.nodes {
+	for _, o := range m.wanted() {
 		theirs := o.durable[group]
 		last = min(last, uint64(len(theirs)), uint64(len(ours)))
 		for last > 0 && theirs[last-1] != ours[last-1] {

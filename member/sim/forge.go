@@ -12,8 +12,8 @@ import (
 // as a faulty peer might. The messages must have no effect. If such a number reached the log, it would
 // permanently stop a group or block a node.
 func (m nemesis) forge(n *node) {
-	o := m.nodes[m.rnd.IntN(len(m.nodes))]
-	if o == n || !n.up || n.paused || n.engine == nil || o.identity().Member == nil {
+	o := m.anyMachine()
+	if o == n || !n.up || n.paused || n.engine == nil || !o.hasData() {
 		return
 	}
 	m.count("impossible numbers")

@@ -76,6 +76,7 @@ func (n *node) readOnly() error {
 	n.checkedLevel = topics.HighestLevel() // a read-only node cannot raise node.json, and stores nothing
 	for w := n.engine.Pump(); len(w.Apply) > 0; w = n.engine.Pump() {
 		for _, a := range w.Apply {
+			n.w.moves.committed(a)
 			n.apply(a)
 		}
 	}

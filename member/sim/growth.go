@@ -130,7 +130,7 @@ func (s *try) Complete(r wire.Receipt, err error) {
 	if !r.Duplicate {
 		o.g.written(o.key, s.partitions, w.checks.entries[indexKey{w.group(topics.Stream{UID: s.uid, Partition: uint32(r.Partition)}), r.Index}].since)
 	}
-	r.Duplicate, r.Synced = false, 0
+	r = lasting(r)
 	if o.acked && r != o.receipt {
 		w.checks.fail("%s: %s is stored twice: its receipt was %+v, and is %+v with %d partitions", s.n.name, o.id, o.receipt, r, s.partitions)
 	}
@@ -166,7 +166,7 @@ func (g *growth) written(key, partitions uint32, at time.Duration) {
 // done reports whether every node is running and has started to use all partitions that were added
 // to the topic.
 func (g *growth) done() bool {
-	for _, n := range g.w.nodes {
+	for _, n := range g.w.wanted() {
 		if n.engine == nil {
 			return false
 		}

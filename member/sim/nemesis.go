@@ -10,6 +10,7 @@ import (
 	"github.com/wiber/wiber/raftnode/transport/transporttest"
 	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
+	"github.com/wiber/wiber/topics"
 )
 
 // nemesis causes faults.
@@ -30,7 +31,7 @@ func (m nemesis) act() {
 	if w.chance(0.25) {
 		return
 	}
-	n := w.nodes[w.rnd.IntN(len(w.nodes))]
+	n := w.anyMachine()
 	if len(w.deck) == 0 {
 		w.deck = w.rnd.Perm(faults)
 	}
@@ -50,9 +51,7 @@ func (m nemesis) act() {
 			m.crash(l, l.powerCut)
 		}
 	case 5:
-		for _, n := range w.nodes {
-			m.crash(n, n.powerCut)
-		}
+		m.blackout(nil)
 	case 6:
 		m.pause(n)
 	case 7:
@@ -63,7 +62,7 @@ func (m nemesis) act() {
 		w.net.Isolate(n.id)
 		w.after(w.between(300*time.Millisecond, 4*time.Second), w.net.HealAll)
 	case 9:
-		o := w.nodes[w.rnd.IntN(len(w.nodes))]
+		o := w.anyMachine()
 		w.net.Cut(n.id, o.id)
 		if w.chance(0.5) {
 			w.net.Cut(o.id, n.id)
@@ -128,6 +127,16 @@ func (m nemesis) crash(n *node, how func()) {
 	m.count("crashes")
 	how()
 	m.restart(n)
+}
+
+// blackout cuts the power of all machines, and restarts them later, except one, which may be nil.
+func (m nemesis) blackout(except *node) {
+	for _, n := range m.nodes {
+		if n == except {
+			n.powerCut()
+		}
+		m.crash(n, n.powerCut)
+	}
 }
 
 // restart starts a node after a random time, if it is down by then.
@@ -273,24 +282,14 @@ func (m nemesis) syncedByte(n *node) (file string, off int64, ok bool) {
 // erase restarts a node with an empty folder. The node must rejoin as a new replica, with a new
 // raft id. Only one node is erased at a time, so that a majority always has all the data.
 func (m nemesis) erase(n *node) {
-	if len(m.nodes) < 3 || !n.up || n.engine == nil || n.altered != nil || n.damaged {
+	if !n.up || n.engine == nil || n.damaged || !m.scaling.mayLose(n) {
 		return
 	}
-	for _, o := range m.nodes {
-		if o.erased || o.wounded != nil || o.identity().Member == nil || o.altered != nil {
-			return
-		}
-	}
 	n.powerCut()
-	synced := n.durable
-	empty := newNode(m.world, n.name, raftnode.Replacement(n.id), emptyDisk(m.world))
-	n.id = empty.id
-	n.disk = empty.disk
-	n.record = empty.record
-	n.folder = nil
-	n.backup = nil
+	n.become(raftnode.Replacement(n.id))
+	n.disk, n.folder = emptyDisk(m.world), nil
 	m.count("erased folders")
-	n.erased, n.lost = true, synced
+	n.erased, m.scaling.lostAt = true, m.now
 	n.start()
 	// Damage or fill some disks now, while the new replica depends on the other nodes' files.
 	for _, o := range m.nodes {
@@ -322,10 +321,11 @@ func (m nemesis) heal() {
 	m.restartAll()
 }
 
-// restartAll starts the nodes that are down, and keeps doing so until the run ends.
+// restartAll starts the nodes that are down and not removed, and keeps doing so until the run ends.
 func (m nemesis) restartAll() {
+	m.scaling.finish()
 	for _, n := range m.nodes {
-		if !n.up {
+		if !n.up && n.state() != topics.NodeRemoved {
 			n.start()
 		}
 	}

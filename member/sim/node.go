@@ -31,7 +31,7 @@ const (
 type node struct {
 	w    *world
 	name string
-	id   uint64 // its raft id
+	id   uint64 // its raft id; 0 until an added node has joined
 
 	// The machine.
 	disk    *vfstest.Mem
@@ -41,6 +41,7 @@ type node struct {
 	space   func() int64  // returns the disk's free bytes; nil if the disk is unlimited
 	slow    time.Duration // added to the duration of each append
 	ranOld  bool          // a process had a program of feature level 1
+	dead    bool          // the machine does not start
 	backup  *backup
 	forge   func(transport.Message) // if set, the next raft message goes here, not to the engine
 	// To run a node on its backup, restoreBackup creates a second, temporary node struct. replaced
@@ -73,6 +74,13 @@ type node struct {
 	appends  uint64
 	settleAt time.Duration // when the next step of the settle loop is due; 0 if none is scheduled
 
+	ticks     int                   // the number of calls of Engine.Tick
+	heard     map[uint64]int        // for each raft id, the value of ticks at its last message
+	peers     []member.NodeIdentity // the nodes to which this one has links
+	following bool                  // a step of the layout loop is scheduled
+	forgetful bool                  // the layout reaches node.json only after a long time
+	left      bool                  // the node has left a shard, and serves only Kafka clients
+
 	coordinator  *kafka.Coordinator // valid while engine is set
 	checkedLevel topics.Level       // see upgrade.applied
 }
@@ -81,12 +89,12 @@ type node struct {
 type record struct {
 	votes   []vote        // the node's last vote in each group
 	durable [][]uint64    // for each group, the term of each synced entry, starting at index 1
+	commits []uint64      // for each group, the synced commit index
 	closed  []closed      // for each group, the closed timestamps seen since the node's last start
 	behind  uint64        // how many entries the node was behind the others at its last start
 	damaged bool          // the log is damaged, so the node must refuse to start
 	erased  bool          // the folder was erased, and the new replica is not ready yet
 	starved bool          // the node has needed a snapshot on a full disk, so it may free expired messages early
-	lost    [][]uint64    // the value of durable before the folder was erased
 	altered *alteredEntry // an entry that differs from the other nodes' copy; the node must notice it
 	rotten  *rot          // a damaged file; the node must detect the damage
 	wounded *wound        // a damaged file; the node must repair it
@@ -94,10 +102,25 @@ type record struct {
 }
 
 func newNode(w *world, name string, id uint64, disk *vfstest.Mem) *node {
+	return &node{w: w, name: name, id: id, disk: disk, record: newRecord(w)}
+}
+
+func newRecord(w *world) record {
 	groups := w.o.Shards + 1
-	n := &node{w: w, name: name, id: id, disk: disk}
-	n.votes, n.durable = make([]vote, groups), make([][]uint64, groups)
-	return n
+	return record{votes: make([]vote, groups), durable: make([][]uint64, groups), commits: make([]uint64, groups), closed: make([]closed, groups)}
+}
+
+// has reports whether an entry is synced.
+func (r *record) has(g raftnode.GroupID, index, term uint64) bool {
+	return index > 0 && uint64(len(r.durable[g])) >= index && r.durable[g][index-1] == term
+}
+
+// become makes the node a new replica with another raft id.
+func (n *node) become(id uint64) {
+	old := n.record
+	n.w.checks.former[n.id] = &old
+	n.id, n.record, n.backup = id, newRecord(n.w), nil
+	n.erased = old.erased
 }
 
 // emptyDisk returns the disk of a node that never ran.
@@ -159,7 +182,7 @@ func (n *node) receiver() transport.Receiver {
 				if n.engine == nil {
 					return
 				}
-				if m.Kind != transport.KindRaft {
+				if n.heard[from] = n.ticks; m.Kind != transport.KindRaft {
 					n.engine.Receive(from, m)
 				} else if forge := n.forge; forge != nil {
 					n.forge = nil
@@ -177,16 +200,18 @@ func (n *node) receiver() transport.Receiver {
 		OnLink: func(peer uint64, up bool) { n.do(func() { n.engine.Linked(peer, up); n.wake() })() },
 		OnDown: func(peer uint64) { n.do(func() { n.engine.PeerDown(peer); n.wake() })() },
 	}
-	return n.engine.Greetings(r, func(err error) { n.do(func() { n.refused(err) })() })
+	return n.acceptDialled(n.engine.Greetings(r, func(err error) { n.do(func() { n.refused(err) })() }))
 }
 
 func (n *node) tick() {
+	n.ticks++
 	n.engine.Tick()
 	n.w.checks.elected(n)
 	n.w.checks.replaced(n)
 	n.awaitClosed()
 	n.wake()
 	n.after(tickEvery, n.tick)
+	n.endReplacement()
 }
 
 // awaitClosed sometimes waits for a closed timestamp of a random shard, as a subscriber does. It
@@ -229,10 +254,14 @@ func (n *node) pump() {
 		nemesis{n.w}.stopped(n, w.Err)
 		return
 	}
+	for _, r := range w.Append {
+		n.w.moves.proposing(n, raftnode.GroupID(r.Group), r.Entries)
+	}
 	if w.Append != nil {
 		n.after(n.slow+n.w.diskDelay(), func() { n.append(w.Append) })
 	}
 	for _, a := range w.Apply {
+		n.w.moves.committed(a)
 		at := max(n.applyAt[a.Group], n.w.now)
 		if a.Group == raftnode.Catalogue {
 			at = max(at, n.holds)

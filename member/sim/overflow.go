@@ -20,9 +20,9 @@ func overflow(w *world) {
 
 	size := w.diskBytes() // the disk's capacity; it equals the bytes in use, so the disk is full
 	if w.chance(0.5) {
-		size += int64(len(w.nodes)) * 256 << 10 // leave some room for the client to fill
+		size += int64(len(w.wanted())) * 256 << 10 // leave some room for the client to fill
 	}
-	for _, n := range w.nodes {
+	for _, n := range w.wanted() {
 		n.space = func() int64 { return size - w.diskBytes() }
 		n.limit()
 	}
@@ -44,8 +44,8 @@ func overflow(w *world) {
 		n.engine.Change(change, restWithin, func(topics.Result, error) {})
 	}
 	b.await("all nodes free the ballast", func() bool {
-		return size-w.diskBytes() > int64(len(w.nodes))*ballastMessages*ballastBytes/2 &&
-			!slices.ContainsFunc(w.nodes, func(n *node) bool { return n.engine == nil })
+		return size-w.diskBytes() > int64(len(w.wanted()))*ballastMessages*ballastBytes/2 &&
+			!slices.ContainsFunc(w.wanted(), func(n *node) bool { return n.engine == nil })
 	})
 
 	b = &ballast{w: w, topic: "afterwards"}
@@ -99,7 +99,7 @@ func (b *ballast) Complete(_ wire.Receipt, err error) {
 
 // diskBytes returns the size of the files of all nodes.
 func (w *world) diskBytes() (bytes int64) {
-	for _, n := range w.nodes {
+	for _, n := range w.wanted() {
 		bytes += n.disk.Bytes()
 	}
 	return bytes

@@ -33,15 +33,18 @@ func (c *checks) replaced(n *node) {
 	if !n.erased || !n.engine.ConfirmReplacement() {
 		return
 	}
-	n.erased, n.lost = false, nil
+	n.erased = false
 	c.w.count("new replicas of erased folders")
+	if c.w.moves.layout.Revision > 0 {
+		return // the replacement was a move; see moves.moved
+	}
 	for g := range raftnode.GroupID(c.w.o.Shards + 1) {
 		index := c.promoted[replicaKey{g, n.id}]
 		// A node that is down cannot be checked, and one that ran an old program promises nothing.
-		unaware := slices.DeleteFunc(slices.Clone(c.w.nodes), func(o *node) bool {
+		unaware := slices.DeleteFunc(c.w.wanted(), func(o *node) bool {
 			return o.log == nil || o.ranOld || o.log.Group(uint64(g)).Durable().GetCommit() >= index
 		})
-		if nodes := len(c.w.nodes); index == 0 {
+		if nodes := len(c.w.wanted()); index == 0 {
 			c.fail("%s is ready, but %s still needs its old replica", n.name, g.Name())
 		} else if nodes-len(unaware)-1 <= nodes/2 {
 			c.fail("%s is ready, but after a crash %s would need its old replica in %s", n.name, unaware[0].name, g.Name())

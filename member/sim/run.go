@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/wiber/wiber/raftnode/transport/transporttest"
+	"github.com/wiber/wiber/topics"
 )
 
 // Options configure a run.
@@ -18,6 +20,7 @@ type Options struct {
 	Nodes    int           // default: 3
 	Shards   int           // default: 2
 	Duration time.Duration // how long faults are injected, in simulated time; default: 30 s
+	Scaling  bool          // the cluster's nodes change; default: in half of the seeds
 }
 
 // Report describes a run.
@@ -58,8 +61,16 @@ const restWithin = 40 * time.Second
 // Run runs the simulation with one seed, and returns the first failed check as an error. Raft takes
 // its election timeouts from crypto/rand, so the caller must first seed crypto/rand with
 // testing/cryptotest to make the run repeatable.
-func Run(o Options) (Report, error) {
+func Run(o Options) (report Report, err error) {
 	w := newWorld(o)
+	defer func() {
+		if p := recover(); p != nil {
+			report, err = w.report, fmt.Errorf("%s: panic: %v\n%s", w, p, debug.Stack())
+		}
+	}()
+	if o.Scaling || o.Seed%4 >= 2 {
+		w.scaling.begin()
+	}
 	if o.Seed%5 == 0 {
 		w.upgrade.begin()
 	}
@@ -68,9 +79,8 @@ func Run(o Options) (Report, error) {
 	w.until(w.o.Duration, func() bool { return false })
 	w.work.stopped = true
 	nemesis{w}.heal()
-	atRest := func() bool { return w.work.done() && w.kafkaDone() && w.checks.atRest() && w.growth.done() }
-	w.until(w.o.Duration+restWithin, atRest)
-	if w.checks.violation == nil && !atRest() {
+	w.until(w.o.Duration+restWithin, w.atRest)
+	if w.checks.violation == nil && !w.atRest() {
 		w.checks.fail("not at rest %v after the end of the faults: %s", restWithin, w.unrest())
 	}
 	if w.checks.violation == nil {
@@ -97,15 +107,13 @@ func newWorld(o Options) *world {
 	w := &world{o: o, dedupIDs: 1_000_000, rnd: rand.New(rand.NewPCG(o.Seed, 0x57696265)), trace: newTrace()}
 	w.report.Counts = map[string]int{}
 	w.reclaims = o.Seed%3 != 0
-	w.checks = newChecks(w)
+	w.checks, w.moves, w.scaling = newChecks(w), newMoves(w), &scaling{w: w}
 	w.net = transporttest.NewMem(transporttest.MemOptions{Schedule: w.after, Rand: w.seeded(), Faults: fairWeather})
 	if w.chance(0.5) {
 		w.wrong = w.between(-5*time.Hour, 5*time.Hour)
 	}
 	for i := range o.Nodes {
-		n := newNode(w, fmt.Sprintf("n%d", i+1), uint64(i+1), emptyDisk(w))
-		n.machine = w.wrong
-		w.nodes = append(w.nodes, n)
+		w.addNode().id = uint64(i + 1)
 	}
 	for _, n := range w.nodes {
 		w.after(w.between(0, 500*time.Millisecond), n.start)
@@ -128,6 +136,11 @@ func newWorld(o Options) *world {
 // seeded returns a new random generator whose seed comes from the world's own generator.
 func (w *world) seeded() *rand.Rand { return rand.New(rand.NewPCG(w.rnd.Uint64(), w.rnd.Uint64())) }
 
+// atRest reports whether all clients and moves have finished, and all nodes have the same state.
+func (w *world) atRest() bool {
+	return w.work.done() && w.kafkaDone() && w.scaling.done() && w.checks.atRest() && w.growth.done()
+}
+
 // kafkaDone reports whether all batches are acknowledged and the consumer group is stable.
 func (w *world) kafkaDone() bool {
 	return w.consumers.stable() && !slices.ContainsFunc(w.batchTopics, func(t *batchTopic) bool { return t.unacknowledged() > 0 })
@@ -146,7 +159,14 @@ func (w *world) unrest() string {
 			s += fmt.Sprintf("; %s is waiting for message %d of %d", p.name, p.first+1, len(p.messages))
 		}
 	}
+	s += fmt.Sprintf("; target %v, moving %v, submitting %v", w.moves.layout.Target, w.moves.layout.Moving, names(w.scaling.wish))
 	for _, n := range w.nodes {
+		if s += fmt.Sprintf("; %s is %s", n.name, n.state()); n.state() == topics.NodeRemoved && n.engine == nil {
+			continue
+		}
+		if n.boot != nil {
+			s += fmt.Sprintf("; %s is %s", n.name, n.boot.Waiting())
+		}
 		if n.altered != nil {
 			s += fmt.Sprintf("; %s has a different message and has not noticed it", n.name)
 		}
@@ -161,7 +181,8 @@ func (w *world) unrest() string {
 			continue
 		}
 		for _, g := range n.engine.Status() {
-			s += fmt.Sprintf("; %s %s %s leader=%d term=%d commit=%d applied=%d", n.name, g.Group, g.Role, g.Leader, g.Term, g.Commit, g.Applied)
+			s += fmt.Sprintf("; %s %s %s leader=%d term=%d commit=%d applied=%d voters=%v outgoing=%v learners=%v",
+				n.name, g.Group, g.Role, g.Leader, g.Term, g.Commit, g.Applied, g.Voters, g.Outgoing, g.Learners)
 		}
 	}
 	return s

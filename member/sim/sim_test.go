@@ -28,7 +28,8 @@ func TestMain(m *testing.M) {
 
 // setting returns a number from the environment. WIBER_SIM_SEEDS is the number of seeds to run,
 // WIBER_SIM_FIRST is the first seed, and WIBER_SIM_SECONDS is the duration of the faults. If
-// WIBER_SIM_SEED is set, only that seed is run.
+// WIBER_SIM_SEED is set, only that seed is run. With WIBER_SIM_SCALING=1, the nodes change in all
+// seeds.
 func setting(t *testing.T, name string, byDefault uint64) uint64 {
 	t.Helper()
 	text := os.Getenv(name)
@@ -64,15 +65,18 @@ func TestSimSeeds(t *testing.T) {
 	if one := setting(t, "WIBER_SIM_SEED", 0); one != 0 {
 		first, seeds = one, 1
 	}
-	seconds := setting(t, "WIBER_SIM_SECONDS", 30)
+	seconds, scaling := setting(t, "WIBER_SIM_SECONDS", 30), setting(t, "WIBER_SIM_SCALING", 0) != 0
+	again := "sim"
+	if scaling {
+		again = "sim-scaling"
+	}
 	var sum Report
 	for seed := first; seed < first+seeds; seed++ {
-		r, err := run(t, Options{Seed: seed, Nodes: nodesOf(seed), Duration: time.Duration(seconds) * time.Second})
+		r, err := run(t, Options{Seed: seed, Nodes: nodesOf(seed), Duration: time.Duration(seconds) * time.Second, Scaling: scaling})
 		sum.Add(r)
 		if err != nil {
-			t.Fatalf("%v\n%s\nrun it again: make sim SEED=%d SECONDS=%d", err, r, seed, seconds)
-		}
-		if testing.Verbose() {
+			t.Errorf("%v\n%s\nrun it again: make %s SEED=%d SECONDS=%d", err, r, again, seed, seconds)
+		} else if testing.Verbose() {
 			t.Logf("seed %d: %s trace=%s", seed, r, r.Trace)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 func awaitSpace(w *world) {
 	for end := w.now + restWithin; w.checks.violation == nil; {
 		var err error
-		for _, n := range w.nodes {
+		for _, n := range w.wanted() {
 			if err == nil {
 				err = n.excessSpace()
 			}

@@ -48,10 +48,13 @@ func (m nemesis) restoreBackup(n *node) {
 // it knows that n has restarted, or has synced more entries, since the backup was made.
 func (m nemesis) known(n *node) bool {
 	for _, o := range m.nodes {
-		if o == n || !o.up || o.paused || o.engine == nil || m.net.Severed(o.id, n.id) {
+		if o == n || !o.up || o.paused || !o.dials(n) || m.net.Severed(o.id, n.id) {
 			continue
 		}
 		known := o.engine.Greetings(transport.Receiver{}, nil).Hello(n.id)
+		if known.ID != n.id {
+			continue
+		}
 		if member.Start(known.Start) > n.backup.start {
 			return true
 		}

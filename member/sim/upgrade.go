@@ -51,7 +51,7 @@ func (u *upgrade) install(n *node) {
 // then returns with the current program.
 func (u *upgrade) finish() {
 	w := u.w
-	if w.calm {
+	if w.calm && w.scaling.wish == nil {
 		return
 	}
 	w.after(w.between(100*time.Millisecond, time.Second), u.finish)

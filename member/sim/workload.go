@@ -151,11 +151,11 @@ func (l *workload) makeTopics() {
 	}
 }
 
-// anyNode returns a random node that is running, or nil.
+// anyNode returns a random node that serves clients, or nil.
 func (l *workload) anyNode() *node {
 	var up []*node
 	for _, n := range l.w.nodes {
-		if n.up && n.engine != nil {
+		if n.up && n.engine != nil && !n.left {
 			up = append(up, n)
 		}
 	}
@@ -231,7 +231,7 @@ func (p *publisher) attempt(m *message, as sending) bool {
 	if as != wanted {
 		n = p.w.work.anyNode()
 	}
-	if n == nil || !n.up || n.engine == nil {
+	if n == nil || !n.up || n.engine == nil || n.left {
 		return false
 	}
 	t, ok := n.engine.Topic(p.to.topic)

@@ -26,12 +26,14 @@ type world struct {
 	seq     uint64
 	trace   hash.Hash
 	net     *transporttest.Mem
-	nodes   []*node
+	nodes   []*node // all machines, beginning with those of the founders
 	work    *workload
 	churn   *churn
 	growth  *growth
 	fading  *fading
 	upgrade *upgrade
+	scaling *scaling
+	moves   *moves
 	checks  *checks
 	report  Report
 	calm    bool  // true if no new faults are injected, as in the second phase of a run
@@ -139,15 +141,15 @@ func (w *world) note(words ...uint64) {
 }
 
 // middle returns how far the cluster's time is from the true time. The cluster's time follows the
-// median clock.
+// median clock of the founders' machines.
 func (w *world) middle() time.Duration {
 	right := 0
-	for _, n := range w.nodes {
+	for _, n := range w.founders() {
 		if n.machine == 0 {
 			right++
 		}
 	}
-	if right > len(w.nodes)/2 {
+	if right > w.o.Nodes/2 {
 		return 0
 	}
 	return w.wrong
@@ -161,6 +163,11 @@ func (w *world) correctClock(n *node) {
 	if w.middle() != before {
 		w.count("jumps of the cluster's time")
 	}
+}
+
+// clockFits reports whether the clock of the node with a number is good enough for a new voter.
+func (w *world) clockFits(number uint64) bool {
+	return w.calm || w.byName(w.moves.layout.Nodes[number-1].Name).skew.Abs() <= 500*time.Millisecond
 }
 
 // between returns a random duration.
@@ -189,9 +196,45 @@ func (r reader) Read(b []byte) (int, error) {
 
 func (w *world) String() string { return fmt.Sprintf("seed %d at %v", w.o.Seed, w.now) }
 
-func (w *world) names() []string {
-	names := make([]string, len(w.nodes))
-	for i, n := range w.nodes {
+// addNode adds a machine with an empty disk. Its node gets a raft id when it joins.
+func (w *world) addNode() *node {
+	n := newNode(w, fmt.Sprintf("n%d", len(w.nodes)+1), 0, emptyDisk(w))
+	n.machine = w.wrong
+	w.nodes = append(w.nodes, n)
+	return n
+}
+
+func (w *world) founders() []*node { return w.nodes[:w.o.Nodes] }
+
+// wanted returns the nodes that the newest layout lists.
+func (w *world) wanted() []*node { return w.filter(func(n *node) bool { return n.state().Wanted() }) }
+
+// present returns the nodes whose folders are in use, or will be.
+func (w *world) present() []*node {
+	return w.filter(func(n *node) bool { return !n.superseded() || n.erased })
+}
+
+// anyMachine returns a random node that runs or should run.
+func (w *world) anyMachine() *node {
+	nodes := w.filter(func(n *node) bool { return n.engine != nil || n.state() != topics.NodeRemoved })
+	return nodes[w.rnd.IntN(len(nodes))]
+}
+
+func (w *world) filter(keep func(*node) bool) []*node {
+	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return !keep(n) })
+}
+
+// replica returns what is known about the replica with a raft id, even if its folder is gone, or nil.
+func (w *world) replica(id uint64) *record {
+	if i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == id }); i >= 0 {
+		return &w.nodes[i].record
+	}
+	return w.checks.former[id]
+}
+
+func names(nodes []*node) []string {
+	names := make([]string, len(nodes))
+	for i, n := range nodes {
 		names[i] = n.name
 	}
 	return names

@@ -24,8 +24,9 @@ type wound struct {
 // have intact data. Half of the time it also kills n's process at once, so that the node restarts
 // before it has noticed the damage. A single node can repair only its index files.
 func (m nemesis) wound(n *node) {
-	if len(m.nodes) == 2 || !n.up || n.paused || n.engine == nil || n.rotten != nil || n.disk.Off() ||
-		slices.ContainsFunc(m.nodes, func(o *node) bool { return o.erased || o.wounded != nil }) {
+	single := m.scaling.steady(1) && len(m.wanted()) == 1
+	if !single && !m.scaling.mayWound(n) || !n.up || n.paused || n.engine == nil || n.rotten != nil || n.disk.Off() || n.superseded() ||
+		slices.ContainsFunc(m.present(), func(o *node) bool { return o.erased || o.dead || o.wounded != nil }) {
 		return
 	}
 	// Skip the last segment, which the checkpoint may not cover yet.
@@ -39,7 +40,7 @@ func (m nemesis) wound(n *node) {
 	// make the node rejoin as a new replica.
 	const header = 4096
 	files := slices.DeleteFunc(n.engine.ScrubFiles(), func(f member.ScrubFile) bool {
-		if len(m.nodes) == 1 {
+		if single {
 			// The index file of a store segment may get other terms, which the checks would notice.
 			return path.Ext(f.Name) != ".idx" || strings.Contains(f.Name, ".store")
 		}
@@ -70,6 +71,9 @@ func (m nemesis) wound(n *node) {
 // awaitRepair waits until a node no longer uses its damaged file. The run cannot end successfully
 // before that.
 func (m nemesis) awaitRepair(n *node) {
+	if n.wounded == nil || n.superseded() {
+		return
+	}
 	if n.engine != nil && !n.disk.Off() && len(n.engine.DamagedFiles()) == 0 && !n.needsSnapshot() {
 		if content, _ := n.disk.ReadFile(vfs.Join(nodeDir, n.wounded.file), 1<<30); !bytes.Equal(content, n.wounded.content) {
 			n.wounded = nil
