@@ -18,21 +18,10 @@ import (
 // another one, or the network has delayed it. Kafka's protocol has nothing that orders the two
 // connections. So the server drops a write if its connection has ended.
 
-// isDroppedWhenAbandoned reports whether a request could undo later ones. LeaveGroup is not listed,
-// because clients send it just before they close, and its member id makes it safe. For Produce, see
-// conn.abandonedProduce.
-func isDroppedWhenAbandoned(req kmsg.Request) bool {
-	switch kmsg.Key(req.Key()) {
-	case kmsg.OffsetCommit, kmsg.JoinGroup, kmsg.SyncGroup, kmsg.DeleteGroups, kmsg.DeleteRecords,
-		kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs:
-		return true
-	}
-	return false
-}
-
-// abandoned reports whether the server must drop a request, and close the connection.
-func (c *conn) abandoned(req kmsg.Request) bool {
-	return isDroppedWhenAbandoned(req) && access.Ended(c.nc)
+// abandoned reports whether the server must drop the current request, and close the connection. For
+// Produce, see conn.abandonedProduce.
+func (c *conn) abandoned() bool {
+	return apis[c.api].dropAbandoned && access.Ended(c.nc)
 }
 
 // writers remembers which connections have written, by their access.Number.
@@ -107,7 +96,7 @@ func (c *conn) coordinateUnlessAbandoned(ctx context.Context, req kmsg.Request, 
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if c.abandoned(req) {
+	if c.abandoned() {
 		return false
 	}
 	w.recordLocked(keys, number)

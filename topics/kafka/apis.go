@@ -1,8 +1,7 @@
 package kafka
 
 import (
-	"maps"
-	"slices"
+	"context"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -28,46 +27,42 @@ type api struct {
 	// NeedNothing.
 	need   access.Need
 	layout layout
+	handle handler
+
+	// dropAbandoned is set if the request could undo later ones; see conn.abandoned.
+	dropAbandoned bool
+	// pipelined is set if the handler runs before the earlier produce requests are answered. Such a
+	// handler calls conn.arrived itself.
+	pipelined bool
+	// elementBytes is the memory that one element of the request needs, with its part of the
+	// response. Zero means the constant of the same name.
+	elementBytes int
 }
 
 func (a api) offers(version int16) bool { return version >= a.oldest && version <= a.newest }
 
-// apis lists all requests that the server accepts. It lists Produce from version 0, although
-// versions below 3 are always refused. The reason is that the client library librdkafka silently
-// stops compressing if the server does not offer version 0.
-var apis = map[kmsg.Key]api{
-	kmsg.ApiVersions:     {0, 3, access.NeedNothing, layout{str.since(3), str.since(3)}},
-	kmsg.Metadata:        {0, 12, access.NeedRead, layout{structs(uuid.since(10), str), i8.since(4), i8.since(8).until(10), i8.since(8)}},
-	kmsg.DescribeCluster: {0, 0, access.NeedAny, layout{i8}},
+// apis has all requests that the server accepts. Each request adds its row in its own file,
+// api_<request>.go. The map does not change after the package is initialized.
+var apis = map[kmsg.Key]api{}
 
-	kmsg.SASLHandshake:    {0, 1, access.NeedNothing, layout{str}},
-	kmsg.SASLAuthenticate: {0, 2, access.NeedNothing, layout{blob}},
+// handler answers a decoded request. After an error, the server closes the connection.
+type handler func(c *conn, ctx context.Context, h header, req kmsg.Request) error
 
-	kmsg.InitProducerID: {0, 4, access.NeedAny, layout{str, i32, i64.since(3), i16.since(3)}},
-	kmsg.Produce:        {0, 9, access.NeedWrite, layout{str.since(3), i16, i32, structs(str, structs(i32, blob))}},
-	kmsg.Fetch: {4, 12, access.NeedRead, layout{i32, i32, i32, i32, i8, i32.since(7), i32.since(7),
-		structs(str, structs(i32, i32.since(9), i64, i32.since(12), i64.since(5), i32)),
-		structs(str, array(i32)).since(7), str.since(11)}},
-	kmsg.ListOffsets: {1, 6, access.NeedRead, layout{i32, i8.since(2), structs(str, structs(i32, i32.since(4), i64))}},
+// responds makes a handler of a method that returns the response. The method's context ends after
+// requestTimeout. If it returns nil, the server closes the connection.
+func responds[R kmsg.Request](method func(*conn, context.Context, R) kmsg.Response) handler {
+	return writes(func(c *conn, ctx context.Context, h header, req R) error {
+		limited, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+		return c.send(ctx, h, method(c, limited, req))
+	})
+}
 
-	kmsg.FindCoordinator: {0, 3, access.NeedAny, layout{str, i8.since(1)}},
-	kmsg.JoinGroup:       {0, 7, access.NeedAny, layout{str, i32, i32.since(1), str, str.since(5), str, structs(str, blob)}},
-	kmsg.SyncGroup:       {0, 5, access.NeedAny, layout{str, i32, str, str.since(3), str.since(5), str.since(5), structs(str, blob)}},
-	kmsg.Heartbeat:       {0, 4, access.NeedAny, layout{str, i32, str, str.since(3)}},
-	kmsg.LeaveGroup:      {0, 4, access.NeedAny, layout{str, str.until(2), structs(str, str).since(3)}},
-	kmsg.OffsetCommit:    {2, 8, access.NeedRead, layout{str, i32, str, str.since(7), i64.until(4), structs(str, structs(i32, i64, i32.since(6), str))}},
-	kmsg.OffsetFetch:     {1, 7, access.NeedRead, layout{str, structs(str, array(i32)), i8.since(7)}},
-	kmsg.ListGroups:      {0, 4, access.NeedAny, layout{array(str).since(4)}},
-	kmsg.DescribeGroups:  {0, 5, access.NeedAny, layout{array(str), i8.since(3)}},
-	kmsg.DeleteGroups:    {0, 2, access.NeedAdmin, layout{array(str)}},
-
-	kmsg.CreateTopics:            {0, 7, access.NeedWrite, layout{structs(str, i32, i16, structs(i32, array(i32)), structs(str, str)), i32, i8.since(1)}},
-	kmsg.DeleteTopics:            {0, 5, access.NeedAdmin, layout{array(str), i32}},
-	kmsg.CreatePartitions:        {0, 3, access.NeedAdmin, layout{structs(str, i32, structs(array(i32))), i32, i8}},
-	kmsg.DeleteRecords:           {0, 2, access.NeedAdmin, layout{structs(str, structs(i32, i64)), i32}},
-	kmsg.DescribeConfigs:         {1, 4, access.NeedRead, layout{structs(i8, str, array(str)), i8, i8.since(3)}},
-	kmsg.AlterConfigs:            {0, 2, access.NeedAdmin, layout{structs(i8, str, structs(str, str)), i8}},
-	kmsg.IncrementalAlterConfigs: {0, 1, access.NeedAdmin, layout{structs(i8, str, structs(str, i8, str)), i8}},
+// writes makes a handler of a method that writes the response itself, and sets its own timeout.
+func writes[R kmsg.Request](method func(*conn, context.Context, header, R) error) handler {
+	return func(c *conn, ctx context.Context, h header, req kmsg.Request) error {
+		return method(c, ctx, h, req.(R))
+	}
 }
 
 // check returns an error if the server does not accept a request with this header. The Kafka
@@ -114,14 +109,4 @@ func decodeRequest(h header, b []byte, reserve func(elements int) error) (req km
 		return nil, nil, clientErrorf("its %s request of version %d is malformed, or has more than %d elements", kmsg.NameForKey(h.key), h.version, maxElements)
 	}
 	return req, clientID, nil
-}
-
-// versions returns the response to ApiVersions.
-func versions(version int16, c code) kmsg.Response {
-	resp := kmsg.NewPtrApiVersionsResponse()
-	resp.Version, resp.ErrorCode = version, c
-	for _, key := range slices.Sorted(maps.Keys(apis)) {
-		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key.Int16(), MinVersion: apis[key].oldest, MaxVersion: apis[key].newest})
-	}
-	return resp
 }

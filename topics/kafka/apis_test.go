@@ -18,16 +18,37 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics"
 )
 
 var update = flag.Bool("update", false, "write the golden files")
 
-var keys = slices.Sorted(maps.Keys(apis))
+// example is what the tests of all requests need to know about one of them.
+type example struct {
+	versions string // the range that ApiVersions must list
+	// allowed is the first of shop, reader, billing and admin that may send the request; see testRules.
+	allowed string
+	// request returns a typical request, which refers to the data that rig.furnish adds.
+	request func(version int16) kmsg.Request
+}
+
+// examples has an entry for each row of apis. The file api_<request>_test.go adds it.
+var examples = map[kmsg.Key]example{}
+
+func sample(key kmsg.Key, version int16) kmsg.Request {
+	x, ok := examples[key]
+	if !ok {
+		panic("no example of " + key.Name())
+	}
+	req := x.request(version)
+	req.SetVersion(version)
+	return req
+}
+
+func apiKeys() []kmsg.Key { return slices.Sorted(maps.Keys(apis)) }
 
 func eachVersion(f func(key kmsg.Key, version int16)) {
-	for _, key := range keys {
+	for _, key := range apiKeys() {
 		for v := apis[key].oldest; v <= apis[key].newest; v++ {
 			f(key, v)
 		}
@@ -35,8 +56,10 @@ func eachVersion(f func(key kmsg.Key, version int16)) {
 }
 
 func TestApiVersionsListsTheSupportedVersions(t *testing.T) {
-	const want = "0:0-9 1:4-12 2:1-6 3:0-12 8:2-8 9:1-7 10:0-3 11:0-7 12:0-4 13:0-4 14:0-5 15:0-5 16:0-4 17:0-1 18:0-3 " +
-		"19:0-7 20:0-5 21:0-2 22:0-4 32:1-4 33:0-2 36:0-2 37:0-3 42:0-2 44:0-1 60:0-0"
+	var want []string
+	for _, key := range slices.Sorted(maps.Keys(examples)) {
+		want = append(want, fmt.Sprintf("%d:%s", key, examples[key].versions))
+	}
 	serve(t, func(r *rig) {
 		c := r.dial()
 		for _, x := range []struct{ asked, answered, code int16 }{{3, 3, none}, {4, 0, unsupportedVersion}, {999, 0, unsupportedVersion}, {-1, 0, unsupportedVersion}} {
@@ -46,7 +69,7 @@ func TestApiVersionsListsTheSupportedVersions(t *testing.T) {
 			for _, k := range resp.ApiKeys {
 				got = append(got, fmt.Sprintf("%d:%d-%d", k.ApiKey, k.MinVersion, k.MaxVersion))
 			}
-			r.equal("versions", strings.Join(got, " "), want)
+			r.equal("versions", strings.Join(got, " "), strings.Join(want, " "))
 			r.equal("code", resp.ErrorCode, x.code)
 		}
 	})
@@ -185,49 +208,6 @@ func (r *rig) furnish() {
 	r.set(func(s *nodeState) { s.term++ }) // a new term makes the coordinator load the groups
 }
 
-// sample returns a typical request, which refers to the data that rig.furnish adds.
-func sample(key kmsg.Key, version int16) kmsg.Request {
-	const topic = kmsg.ConfigResourceTypeTopic
-	for _, req := range []kmsg.Request{
-		&kmsg.ApiVersionsRequest{ClientSoftwareName: "test", ClientSoftwareVersion: "1"},
-		&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("orders")}, {Topic: new("bad name")}}},
-		&kmsg.DescribeClusterRequest{},
-		&kmsg.SASLHandshakeRequest{Mechanism: plainMechanism},
-		&kmsg.SASLAuthenticateRequest{SASLAuthBytes: plainToken(access.Admin, password)},
-		&kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: -1},
-		produceRequest("orders", 0, records(3, 3000)),
-		fetchRequest(0, 0, 1),
-		listOffsetsRequest("orders", 1500),
-		&kmsg.FindCoordinatorRequest{CoordinatorKey: "g"},
-		&kmsg.JoinGroupRequest{Group: "g", MemberID: "m1", SessionTimeoutMillis: 10_000, RebalanceTimeoutMillis: 10_000, ProtocolType: consumerProtocol,
-			Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: []byte("subscription")}}},
-		&kmsg.SyncGroupRequest{Group: "g", MemberID: "m1", Generation: 1, ProtocolType: new(consumerProtocol), Protocol: new("range"),
-			GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberID: "m1", MemberAssignment: []byte("assignment")}}},
-		&kmsg.HeartbeatRequest{Group: "g", MemberID: "m1", Generation: 1},
-		&kmsg.LeaveGroupRequest{Group: "g", MemberID: "m1", Members: []kmsg.LeaveGroupRequestMember{{MemberID: "m1"}}},
-		&kmsg.OffsetCommitRequest{Group: "g", MemberID: "m1", Generation: 1, RetentionTimeMillis: -1,
-			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "orders", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 2, LeaderEpoch: 1, Metadata: new("note")}}}}},
-		&kmsg.OffsetFetchRequest{Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0, 1}}}},
-		&kmsg.ListGroupsRequest{StatesFilter: []string{"Stable"}},
-		&kmsg.DescribeGroupsRequest{Groups: []string{"g", "missing"}},
-		&kmsg.DeleteGroupsRequest{Groups: []string{"idle", "g", "missing"}},
-		createRequest("new", 2, 3, "retention.ms", "3600000"),
-		&kmsg.DeleteTopicsRequest{TopicNames: []string{"orders", "missing"}},
-		&kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "orders", Count: 3}}},
-		deleteRecordsRequest("orders", 1),
-		&kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: topic, ResourceName: "orders", ConfigNames: []string{"retention.ms", "cleanup.policy"}}}},
-		&kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: topic, ResourceName: "orders",
-			Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "retention.bytes", Value: new("5000000")}}}}},
-		alterRequest(kmsg.IncrementalAlterConfigOpSet, "retention.bytes", "5000000"),
-	} {
-		if req.Key() == key.Int16() {
-			req.SetVersion(version)
-			return req
-		}
-	}
-	panic("no sample of " + key.Name())
-}
-
 // TestGolden compares the bytes of a request and its response in every version with testdata/golden.
 func TestGolden(t *testing.T) {
 	files := map[string]string{}
@@ -243,6 +223,11 @@ func TestGolden(t *testing.T) {
 			response, err := c.readFrame()
 			if err != nil {
 				r.t.Fatalf("%s v%d: %v", key.Name(), version, err)
+			}
+			if key == kmsg.ApiVersions { // keep one row, so that the file does not change with other requests
+				resp := decodeResponse(r.t, key.Int16(), version, response).(*kmsg.ApiVersionsResponse)
+				resp.ApiKeys = slices.DeleteFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey != key.Int16() })
+				response = appendResponse(nil, 1, resp)
 			}
 			files[key.Name()] += fmt.Sprintf("v%d request\n%sv%[1]d response %[3]s\n%s\n", version, hex.Dump(request),
 				show(decodeResponse(r.t, key.Int16(), version, response)), hex.Dump(response))
@@ -266,6 +251,7 @@ func TestGolden(t *testing.T) {
 // answer a second request. After responding to a SASL request, it may also close the connection
 // without answering the second request. FuzzLogin covers whole logins.
 func FuzzRequests(f *testing.F) {
+	keys := apiKeys()
 	eachVersion(func(key kmsg.Key, version int16) {
 		_, body := afterHeader(sample(key, version))
 		f.Add(uint8(slices.Index(keys, key)), uint8(version-apis[key].oldest), body)

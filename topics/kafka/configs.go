@@ -165,92 +165,10 @@ func (x *setting) parse(value string) (int64, error) {
 	return 0, errorf(invalidConfig, "%s=%.100s is not valid: it must be a number from %d to %d%s", x.name, value, x.least, x.most, or)
 }
 
-func (c *conn) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsRequest) kmsg.Response {
-	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
-	type resource struct {
-		kind kmsg.ConfigResourceType
-		name string
-	}
-	// Describe each resource only once, so that a small request that repeats a resource cannot
-	// cause a huge response.
-	seen := map[resource]bool{}
-	for _, want := range req.Resources {
-		key := resource{want.ResourceType, want.ResourceName}
-		if seen[key] {
-			continue
-		}
-		seen[key] = true
-		out := kmsg.DescribeConfigsResponseResource{ResourceType: want.ResourceType, ResourceName: want.ResourceName}
-		var err error
-		switch t, _ := c.topic(want.ResourceName); {
-		case want.ResourceType != kmsg.ConfigResourceTypeTopic: // only topics have settings; others get an empty list
-		case t == offsetsTopic:
-			out.Configs = c.fixedConfigs()
-		default:
-			var object *v1alpha1.Topic
-			if object, err = c.currentTopic(ctx, want.ResourceName); err == nil {
-				out.Configs = c.topicConfigs(object)
-			}
-		}
-		if len(want.ConfigNames) > 0 {
-			out.Configs = slices.DeleteFunc(out.Configs, func(setting config) bool { return !slices.Contains(want.ConfigNames, setting.Name) })
-		}
-		out.ErrorCode, out.ErrorMessage = c.problem(err)
-		resp.Resources = append(resp.Resources, out)
-	}
-	return resp
-}
-
 // configure changes the settings of the resource that a request names, which must be a topic.
 func (c *conn) configure(ctx context.Context, kind kmsg.ConfigResourceType, name string, validateOnly bool, change func(*v1alpha1.Topic) error) (code, *string) {
 	if kind != kmsg.ConfigResourceTypeTopic {
 		return invalidRequest, new("Kafka clients can change only the settings of topics; use wiberctl apply for the cluster")
 	}
 	return c.problem(c.changeTopic(ctx, name, validateOnly, change))
-}
-
-// alterConfigs replaces a topic's settings: those that the request omits get their defaults.
-func (c *conn) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) kmsg.Response {
-	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
-	for _, want := range req.Resources {
-		out := kmsg.AlterConfigsResponseResource{ResourceType: want.ResourceType, ResourceName: want.ResourceName}
-		out.ErrorCode, out.ErrorMessage = c.configure(ctx, want.ResourceType, want.ResourceName, req.ValidateOnly, func(t *v1alpha1.Topic) error {
-			for _, x := range settings {
-				x.set(&t.Spec, 0)
-			}
-			delete(t.Annotations, v1alpha1.AnnotationKafkaConfigs)
-			for _, setting := range want.Configs {
-				if err := c.setConfig(t, setting.Name, setting.Value); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-		resp.Resources = append(resp.Resources, out)
-	}
-	return resp
-}
-
-func (c *conn) incrementalAlterConfigs(ctx context.Context, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
-	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	for _, want := range req.Resources {
-		out := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: want.ResourceType, ResourceName: want.ResourceName}
-		out.ErrorCode, out.ErrorMessage = c.configure(ctx, want.ResourceType, want.ResourceName, req.ValidateOnly, func(t *v1alpha1.Topic) error {
-			for _, setting := range want.Configs {
-				switch setting.Op {
-				case kmsg.IncrementalAlterConfigOpSet:
-				case kmsg.IncrementalAlterConfigOpDelete:
-					setting.Value = nil
-				default:
-					return errorf(invalidConfig, "%.100s can only be set or deleted", setting.Name)
-				}
-				if err := c.setConfig(t, setting.Name, setting.Value); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-		resp.Resources = append(resp.Resources, out)
-	}
-	return resp
 }

@@ -6,9 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
 	"github.com/wiber/wiber/topics/wire"
 )
@@ -92,32 +89,15 @@ func (c *confirmer) lease(ctx context.Context, groups []uint64) (confirmed []uin
 	return confirmed
 }
 
-// confirmCoordinator confirms the state that a request to the coordinator reads. It returns an
-// error response if the request must not be answered from the state that this node has.
-func (s *Server) confirmCoordinator(ctx context.Context, req kmsg.Request) (refusal kmsg.Response) {
-	shardOf := func(name string) uint64 { return shardGroup(topics.GroupShard(name, s.o.Shards)) }
-	var shards []uint64
-	switch req := req.(type) {
-	case *kmsg.OffsetCommitRequest: // the shard needs no confirmation, because a commit is bound to its term
-		if !s.confirmer.serves(shardOf(req.Group)) || !s.confirmer.all(ctx, backend.Catalogue) {
-			return &kmsg.OffsetCommitResponse{Version: req.Version, Topics: refuseCommits(req.Topics, notCoordinator)}
-		}
-	case *kmsg.OffsetFetchRequest:
-		if !s.confirmer.serves(shardOf(req.Group)) || !s.confirmer.all(ctx, backend.Catalogue, shardOf(req.Group)) {
-			return refuseOffsetFetch(req, notCoordinator)
-		}
-	// For the next two it is enough to wait: a node that is cut off stops leading, and the
-	// coordinator then drops its groups.
-	case *kmsg.DescribeGroupsRequest:
-		for _, name := range req.Groups {
-			shards = append(shards, shardOf(name))
-		}
-		s.confirmer.groups(ctx, shards...)
-	case *kmsg.ListGroupsRequest:
-		for shard := range s.o.Shards {
-			shards = append(shards, shardGroup(shard))
-		}
-		s.confirmer.groups(ctx, shards...)
-	}
-	return nil
+// catchUpTimeout is how long a request waits for this node to catch up. After that, the request is
+// answered from the state that the node has.
+const catchUpTimeout = 500 * time.Millisecond
+
+// catchUp waits until this node has applied everything that was acknowledged in a raft group, but
+// at most for catchUpTimeout. It reports whether the node has caught up.
+func (s *Server) catchUp(ctx context.Context, group uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	_, err := s.backend.Barrier(ctx, wire.ReadLinearizable, []backend.MinIndex{{Group: group}})
+	return err == nil
 }

@@ -314,34 +314,23 @@ func (c *conn) handle(ctx context.Context, h header, body []byte) error {
 	if c.client.ID != string(clientID) {
 		c.client.ID = string(clientID)
 	}
-	if produce, ok := req.(*kmsg.ProduceRequest); ok {
-		return c.produce(ctx, h, produce)
+	a := apis[c.api]
+	if !a.pipelined {
+		c.arrived()
+		c.producing.Wait()
 	}
-	c.arrived()
-	c.producing.Wait()
-	switch req := req.(type) {
-	case *kmsg.MetadataRequest:
-		return c.metadata(ctx, h, req)
-	case *kmsg.FetchRequest:
-		return c.fetch(ctx, h, req)
-	case *kmsg.SASLHandshakeRequest:
-		return c.handshake(ctx, h, req)
-	case *kmsg.SASLAuthenticateRequest:
-		return c.authenticate(ctx, h, req)
-	}
-	if err := c.reserveForGroups(ctx, req); err != nil {
-		return err
-	}
-	resp := c.respond(ctx, req)
-	if resp == nil {
+	if c.abandoned() {
 		return io.EOF
 	}
-	return c.send(ctx, h, resp)
+	return a.handle(c, ctx, h, req)
 }
 
 // send writes a response that contains no messages. A large response counts against the budget
-// Server.sending until it is sent.
+// Server.sending until it is sent. If resp is nil, send returns an error, which closes the connection.
 func (c *conn) send(ctx context.Context, h header, resp kmsg.Response) error {
+	if resp == nil {
+		return io.EOF
+	}
 	encoded := appendResponse(nil, h.correlation, resp)
 	if len(encoded) <= smallBytes {
 		c.structs.Release()
@@ -354,79 +343,6 @@ func (c *conn) send(ctx context.Context, h header, resp kmsg.Response) error {
 	defer c.sending.Release(reserved)
 	c.structs.Release()
 	return c.write(encoded, c.sending)
-}
-
-// respond returns the response to a request, or nil if the connection has to be closed instead. It
-// is not used for Produce, Fetch, Metadata and SASL requests.
-func (c *conn) respond(ctx context.Context, req kmsg.Request) kmsg.Response {
-	if c.abandoned(req) {
-		return nil
-	}
-	limited, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	switch req := req.(type) {
-	case *kmsg.ApiVersionsRequest:
-		return versions(req.Version, none)
-	case *kmsg.DescribeClusterRequest:
-		return c.describeCluster(req)
-	case *kmsg.FindCoordinatorRequest:
-		return c.findCoordinator(req)
-	case *kmsg.InitProducerIDRequest:
-		return initProducerID(req)
-	case *kmsg.ListOffsetsRequest:
-		return c.listOffsets(limited, req)
-	case *kmsg.DeleteRecordsRequest:
-		return c.deleteRecords(limited, req)
-	case *kmsg.CreateTopicsRequest:
-		return c.createTopics(limited, req)
-	case *kmsg.DeleteTopicsRequest:
-		return c.deleteTopics(limited, req)
-	case *kmsg.CreatePartitionsRequest:
-		return c.createPartitions(limited, req)
-	case *kmsg.DescribeConfigsRequest:
-		return c.describeConfigs(limited, req)
-	case *kmsg.AlterConfigsRequest:
-		return c.alterConfigs(limited, req)
-	case *kmsg.IncrementalAlterConfigsRequest:
-		return c.incrementalAlterConfigs(limited, req)
-	// JoinGroup and SyncGroup wait for the other members of the consumer group, which can take
-	// minutes. Stop waiting if this client disconnects.
-	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
-		var stop func()
-		ctx, stop = c.whileConnected(ctx)
-		defer stop()
-	}
-	if refusal := c.confirmCoordinator(limited, req); refusal != nil {
-		return refusal
-	}
-	respc := make(chan kmsg.Response, 1)
-	if !c.coordinateUnlessAbandoned(ctx, req, func(resp kmsg.Response) { respc <- resp }) {
-		return nil
-	}
-	select {
-	case resp := <-respc:
-		return c.restrict(req, resp)
-	case <-ctx.Done():
-		return nil
-	}
-}
-
-// whileConnected returns a context that also ends when the client closes the connection. The caller
-// must call stop before it reads from the connection again.
-func (c *conn) whileConnected(ctx context.Context) (_ context.Context, stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	_ = c.nc.SetReadDeadline(time.Time{})
-	var peeking sync.WaitGroup
-	peeking.Go(func() {
-		if _, err := c.in.Peek(1); err != nil {
-			cancel()
-		}
-	})
-	return ctx, func() {
-		_ = c.nc.SetReadDeadline(timesvc.Deadline(0))
-		peeking.Wait()
-		cancel()
-	}
 }
 
 // appendResponse appends a response with its size and header.

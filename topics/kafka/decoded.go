@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -26,11 +27,7 @@ const (
 
 // reserveElements reserves the memory for a request that is about to be decoded.
 func (c *conn) reserveElements(ctx context.Context, h header, elements int) error {
-	each := elementBytes
-	if c.api == kmsg.CreateTopics || c.api == kmsg.DescribeConfigs {
-		each = configuredBytes
-	}
-	bytes := elements * each
+	bytes := elements * cmp.Or(apis[c.api].elementBytes, elementBytes)
 	if c.api != kmsg.Produce { // Server.arriving and Server.requests count the bytes of batches
 		bytes += 2 * h.size
 	}
@@ -43,24 +40,6 @@ func (c *conn) reserve(ctx context.Context, bytes int) error {
 		return nil
 	}
 	return c.structs.Grow(ctx, int64(bytes)-c.structs.Held())
-}
-
-// reserveForGroups adapts the reservation to what a request asks of the coordinator.
-func (c *conn) reserveForGroups(ctx context.Context, req kmsg.Request) error {
-	unknownSize := false
-	switch req := req.(type) {
-	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
-		c.structs.Release() // they can wait for minutes, and count against maxCoordinatorBytes
-	case *kmsg.ListGroupsRequest, *kmsg.DescribeGroupsRequest:
-		unknownSize = true
-	case *kmsg.OffsetFetchRequest:
-		unknownSize = req.Topics == nil
-	}
-	if !unknownSize {
-		return nil
-	}
-	// The response depends on the state, not on the request. Only two such are built at a time.
-	return c.reserve(ctx, int(c.decoded.Total()/2))
 }
 
 // isWanted reports whether other requests wait for memory that the current request holds, or for

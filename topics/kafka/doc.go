@@ -1,9 +1,10 @@
 // Package kafka serves a node's topics to Kafka clients, and coordinates their consumer groups.
 //
-// It offers only the APIs and versions that are listed in the variable apis. Record batches pass
-// through almost unchanged: a batch is checked once when it arrives, and a fetch sets only the
-// batch's base offset and leader epoch. The protocol is specified at
-// https://kafka.apache.org/protocol; docs/kafka.md lists what differs from Kafka.
+// Each request has a file api_<request>.go with its versions, permission, layout and handler. The
+// server offers no other requests and versions. Record batches pass through almost unchanged: a
+// batch is checked once when it arrives, and a fetch sets only the batch's base offset and leader
+// epoch. The protocol is specified at https://kafka.apache.org/protocol; docs/kafka.md lists what
+// differs from Kafka.
 //
 // Each connection has two goroutines. writeLoop responds to produce requests, and readLoop to all
 // others; it stops reading while the queue of produce requests is full. One groupLoop calls

@@ -58,20 +58,13 @@ func (c *client) answer(req kmsg.Request) string {
 	return show(decodeResponse(c.t, req.Key(), req.GetVersion(), b))
 }
 
-var authorizationFailed = regexp.MustCompile(`ErrorCode:(29|30)\b`)
+var authorizationFailed = regexp.MustCompile(`ErrorCode:(29|30|31)\b`)
 
-// Each API is tried without a login and with three names: shop, reader and billing. The lists below
-// are cumulative: reader may also use shop's APIs, and billing may use all listed APIs. An API that
-// is not listed must be refused to all three. The sample requests refer to the topic "orders", and
-// to consumer groups that read it.
+// Each API is tried without a login and with three names: shop, reader and billing. Each name may
+// use the APIs of the names before it. The sample requests refer to the topic "orders", and to
+// consumer groups that read it.
 func TestEveryAPIChecksItsPermission(t *testing.T) {
-	allowed := map[string][]kmsg.Key{
-		"shop": {kmsg.ApiVersions, kmsg.DescribeCluster, kmsg.InitProducerID, kmsg.FindCoordinator, kmsg.ListGroups},
-		"reader": {kmsg.Metadata, kmsg.Fetch, kmsg.ListOffsets, kmsg.DescribeConfigs, kmsg.JoinGroup, kmsg.SyncGroup, kmsg.Heartbeat, kmsg.LeaveGroup,
-			kmsg.OffsetCommit, kmsg.OffsetFetch, kmsg.DescribeGroups},
-		"billing": {kmsg.Produce, kmsg.CreateTopics},
-	}
-	for _, key := range keys {
+	for _, key := range apiKeys() {
 		if key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate {
 			continue
 		}
@@ -84,7 +77,7 @@ func TestEveryAPIChecksItsPermission(t *testing.T) {
 			}
 			may := false
 			for _, name := range []string{"shop", "reader", "billing"} {
-				may = may || slices.Contains(allowed[name], key)
+				may = may || examples[key].allowed == name
 				if got := r.logIn(name).answer(sample(key, apis[key].newest)); authorizationFailed.MatchString(got) == may {
 					r.t.Errorf("%s: %s: %s", name, key.Name(), got)
 				}

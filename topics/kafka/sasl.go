@@ -2,8 +2,6 @@ package kafka
 
 import (
 	"bytes"
-	"context"
-	"encoding/binary"
 	"slices"
 	"sync"
 	"time"
@@ -43,71 +41,6 @@ func (c *conn) checkLogin(h header) error {
 		return clientErrorf("a %s request has %d bytes, and the limit is %d", key.Name(), h.size, maxLoginBytes)
 	}
 	return nil
-}
-
-// handshake answers a SaslHandshake request. With version 0 of that request, the client next sends
-// its name and password as raw bytes, without a request header. In that case handshake also reads
-// and checks them, and confirms the login with an empty response.
-func (c *conn) handshake(ctx context.Context, h header, req *kmsg.SASLHandshakeRequest) error {
-	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
-	resp.SupportedMechanisms = []string{plainMechanism}
-	var refused error
-	switch {
-	case c.sasl != saslUnused:
-		resp.ErrorCode, refused = illegalSASLState, clientErrorf("it has already logged in")
-	case req.Mechanism != plainMechanism:
-		resp.ErrorCode, refused = unsupportedSASLMechanism, clientErrorf("the SASL mechanism %.40q is not supported; set sasl.mechanism=PLAIN", req.Mechanism)
-	}
-	if err := c.send(ctx, h, resp); err != nil {
-		return err
-	}
-	if refused != nil {
-		return refused
-	}
-	c.sasl = saslStarted
-	if req.Version > 0 {
-		return nil
-	}
-	token, err := c.readToken(ctx)
-	if err == nil {
-		err = c.logIn(token)
-	}
-	if err != nil {
-		return err
-	}
-	return c.write(make([]byte, 4), nil)
-}
-
-func (c *conn) readToken(ctx context.Context) ([]byte, error) {
-	var size [4]byte
-	if err := c.readFull(ctx, size[:], nil); err != nil {
-		return nil, err
-	}
-	n := binary.BigEndian.Uint32(size[:])
-	if n > maxLoginBytes {
-		return nil, clientErrorf("its SASL token has %d bytes, and the limit is %d", n, maxLoginBytes)
-	}
-	token := make([]byte, n)
-	return token, c.readFull(ctx, token, nil)
-}
-
-// authenticate answers a SaslAuthenticate request. After a failure, the connection is closed.
-func (c *conn) authenticate(ctx context.Context, h header, req *kmsg.SASLAuthenticateRequest) error {
-	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
-	resp.SASLAuthBytes = []byte{}
-	var refused error
-	if c.sasl != saslStarted {
-		resp.ErrorCode, refused = illegalSASLState, clientErrorf("SaslAuthenticate must follow SaslHandshake")
-	} else if refused = c.logIn(req.SASLAuthBytes); refused != nil {
-		resp.ErrorCode = saslAuthenticationFailed
-	}
-	if refused != nil {
-		resp.ErrorMessage = new(refused.Error())
-	}
-	if err := c.send(ctx, h, resp); err != nil {
-		return err
-	}
-	return refused
 }
 
 // logIn checks a token of the SASL mechanism PLAIN (RFC 4616). The token has three parts, separated

@@ -8,10 +8,21 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
 	"github.com/wiber/wiber/topics/batch"
 )
+
+func init() {
+	apis[kmsg.Fetch] = api{
+		oldest: 4, newest: 12, need: access.NeedRead,
+		layout: layout{i32, i32, i32, i32, i8, i32.since(7), i32.since(7),
+			structs(str, structs(i32, i32.since(9), i64, i32.since(12), i64.since(5), i32)),
+			structs(str, array(i32)).since(7), str.since(11)},
+		handle: writes((*conn).fetch),
+	}
+}
 
 const (
 	// maxFetchBytes limits the total size of the batches in a response. The first batch is sent even

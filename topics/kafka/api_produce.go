@@ -3,8 +3,6 @@ package kafka
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"io"
 	"sync"
@@ -13,31 +11,28 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
 	"github.com/wiber/wiber/topics/batch"
 	"github.com/wiber/wiber/topics/wire"
 )
 
+func init() {
+	apis[kmsg.Produce] = api{
+		// Versions below 3 are always refused. They are listed because the client library librdkafka
+		// silently stops compressing if the server does not offer version 0.
+		oldest: 0, newest: 9, need: access.NeedWrite,
+		layout:    layout{str.since(3), i16, i32, structs(str, structs(i32, blob))},
+		handle:    writes((*conn).produce),
+		pipelined: true,
+	}
+}
+
 // errTransactions refuses a producer that uses transactions. The error code was chosen for two
 // reasons: librdkafka does not retry after it, and the code's name,
 // TRANSACTIONAL_ID_AUTHORIZATION_FAILED, points the user to the transactional id.
 var errTransactions = errorf(transactionalIDRefused, "transactions are not supported: remove transactional.id from the producer's settings")
-
-// initProducerID returns a new producer id. The id consists of 63 random bits, so the nodes need
-// not coordinate to keep ids unique: the chance that a new id equals one of 100,000 others is 1 in
-// 10^14.
-func initProducerID(req *kmsg.InitProducerIDRequest) kmsg.Response {
-	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
-	if req.TransactionalID != nil {
-		resp.ErrorCode, resp.ProducerEpoch = transactionalIDRefused, -1
-		return resp
-	}
-	var id [8]byte
-	_, _ = rand.Read(id[:])
-	resp.ProducerID = int64(binary.BigEndian.Uint64(id[:]) >> 1)
-	return resp
-}
 
 // The client chooses the timeout of a produce request, and the server clamps it to this range.
 const (

@@ -1,0 +1,64 @@
+package kafka
+
+import (
+	"context"
+	"encoding/binary"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/config/access"
+)
+
+func init() {
+	apis[kmsg.SASLHandshake] = api{
+		oldest: 0, newest: 1, need: access.NeedNothing,
+		layout: layout{str},
+		handle: writes((*conn).handshake),
+	}
+}
+
+// handshake answers a SaslHandshake request. With version 0 of that request, the client next sends
+// its name and password as raw bytes, without a request header. In that case handshake also reads
+// and checks them, and confirms the login with an empty response.
+func (c *conn) handshake(ctx context.Context, h header, req *kmsg.SASLHandshakeRequest) error {
+	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
+	resp.SupportedMechanisms = []string{plainMechanism}
+	var refused error
+	switch {
+	case c.sasl != saslUnused:
+		resp.ErrorCode, refused = illegalSASLState, clientErrorf("it has already logged in")
+	case req.Mechanism != plainMechanism:
+		resp.ErrorCode, refused = unsupportedSASLMechanism, clientErrorf("the SASL mechanism %.40q is not supported; set sasl.mechanism=PLAIN", req.Mechanism)
+	}
+	if err := c.send(ctx, h, resp); err != nil {
+		return err
+	}
+	if refused != nil {
+		return refused
+	}
+	c.sasl = saslStarted
+	if req.Version > 0 {
+		return nil
+	}
+	token, err := c.readToken(ctx)
+	if err == nil {
+		err = c.logIn(token)
+	}
+	if err != nil {
+		return err
+	}
+	return c.write(make([]byte, 4), nil)
+}
+
+func (c *conn) readToken(ctx context.Context) ([]byte, error) {
+	var size [4]byte
+	if err := c.readFull(ctx, size[:], nil); err != nil {
+		return nil, err
+	}
+	n := binary.BigEndian.Uint32(size[:])
+	if n > maxLoginBytes {
+		return nil, clientErrorf("its SASL token has %d bytes, and the limit is %d", n, maxLoginBytes)
+	}
+	token := make([]byte, n)
+	return token, c.readFull(ctx, token, nil)
+}
