@@ -30,12 +30,14 @@ type GroupBackend interface {
 	Leadership(group uint64) backend.Leadership
 }
 
-// CoordinatorOptions configure a Coordinator. All fields are required.
+// CoordinatorOptions configure a Coordinator. All fields except InitialRebalanceDelay are required.
 type CoordinatorOptions struct {
 	Backend GroupBackend
 	Shards  int
 	Mono    func() time.Duration // the clock for timeouts
 	Logger  *slog.Logger
+	// InitialRebalanceDelay is described at the field of Options.
+	InitialRebalanceDelay time.Duration
 }
 
 // Client identifies the sender of a request.

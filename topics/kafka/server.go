@@ -69,7 +69,7 @@ type Shared interface {
 	CountClients(delta int)
 }
 
-// Options configure a Server. All fields except Retention and NoAutoCreate are required.
+// Options configure a Server. The fields that have no default are required.
 type Options struct {
 	Backend Backend
 	Shared  Shared
@@ -85,6 +85,9 @@ type Options struct {
 	Retention v1alpha1.Retention
 	// NoAutoCreate is true if the cluster's autoCreateTopics is false.
 	NoAutoCreate bool
+	// InitialRebalanceDelay is how long the first rebalance of an empty consumer group waits for more
+	// members, like Kafka's group.initial.rebalance.delay.ms. Zero means no delay.
+	InitialRebalanceDelay time.Duration
 	// MaxConnections limits the open connections. At the limit, a new connection replaces one that
 	// has not logged in yet. If all have logged in, the new connection is closed at once.
 	MaxConnections int
@@ -114,7 +117,7 @@ func New(o Options) *Server {
 	s.requests, s.arriving, s.sending = o.Shared.Budgets()
 	s.decoded = web.NewBudget(int(s.requests.Total() / 4))
 	s.confirmer = newConfirmer(o)
-	s.coordinator = NewCoordinator(CoordinatorOptions{Backend: o.Backend, Shards: o.Shards, Mono: o.Clock.Mono, Logger: s.log})
+	s.coordinator = NewCoordinator(CoordinatorOptions{Backend: o.Backend, Shards: o.Shards, Mono: o.Clock.Mono, Logger: s.log, InitialRebalanceDelay: o.InitialRebalanceDelay})
 	return s
 }
 
