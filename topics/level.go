@@ -23,7 +23,12 @@ var levels = [...]Formats{
 	2: {Entry: 10, State: 9, NodeFile: 2},
 	3: {Entry: 11, State: 10, NodeFile: 3},
 	4: {Entry: 12, State: 11, NodeFile: 4},
+	5: {Entry: 13, State: 12, NodeFile: 5},
 }
+
+// KafkaLevel is the level from which commands that come from Kafka clients are applied as Apache
+// Kafka applies them. docs/internals/formats/levels.md lists the differences.
+const KafkaLevel Level = 5
 
 // kindLevels has the level that introduced a kind of command, if that is not level 1.
 var kindLevels = [256]Level{
