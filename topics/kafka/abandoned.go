@@ -82,8 +82,8 @@ func (w *writers) recordLocked(keys []uint64, number uint64) {
 	}
 }
 
-// coordinateUnlessAbandoned calls conn.coordinate, and reports whether it has done so.
-func (c *conn) coordinateUnlessAbandoned(ctx context.Context, req kmsg.Request, reply func(kmsg.Response)) bool {
+// handOver calls Coordinator.Handle unless the request is abandoned, and reports whether it has.
+func (c *conn) handOver(ctx context.Context, req kmsg.Request, reply func(kmsg.Response)) bool {
 	w, keys, number := &c.writers, commitKeys(req), access.Number(c.nc)
 	if len(keys) > 0 && w.overtaken(keys, number) {
 		timer := c.o.Clock.NewTimer(awaitEnd)
@@ -100,7 +100,7 @@ func (c *conn) coordinateUnlessAbandoned(ctx context.Context, req kmsg.Request, 
 		return false
 	}
 	w.recordLocked(keys, number)
-	c.coordinate(req, reply)
+	c.coordinator.Handle(req, c.client, reply)
 	return true
 }
 

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -11,42 +10,40 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics"
-	"github.com/wiber/wiber/topics/backend"
 )
 
-// askCoordinator answers a request about consumer groups.
-func (c *conn) askCoordinator(ctx context.Context, h header, req kmsg.Request) error {
-	if err := c.reserveForGroups(ctx, req); err != nil {
-		return err
-	}
-	return c.send(ctx, h, c.awaitCoordinator(ctx, req))
+// This file is the path from a connection to the Coordinator, which knows nothing about permissions,
+// memory budgets and outdated replicas.
+
+// coordinates is like responds, but without a timeout: the coordinator answers every request.
+func coordinates[R kmsg.Request](method func(*conn, context.Context, R) kmsg.Response) handler {
+	return writes(func(c *conn, ctx context.Context, h header, req R) error {
+		return c.send(ctx, h, method(c, ctx, req))
+	})
 }
 
-// awaitCoordinator returns the response to a request, or nil if the connection has to be closed.
-func (c *conn) awaitCoordinator(ctx context.Context, req kmsg.Request) kmsg.Response {
-	limited, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	switch req.(type) {
-	// JoinGroup and SyncGroup wait for the other members of the consumer group, which can take
-	// minutes. Stop waiting if this client disconnects.
-	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
-		var stop func()
-		ctx, stop = c.whileConnected(ctx)
-		defer stop()
-	}
-	if refusal := c.confirmCoordinator(limited, req); refusal != nil {
-		return refusal
-	}
+// coordinate returns the coordinator's response, or nil if the connection has to be closed.
+func (c *conn) coordinate(ctx context.Context, req kmsg.Request) kmsg.Response {
 	respc := make(chan kmsg.Response, 1)
-	if !c.coordinateUnlessAbandoned(ctx, req, func(resp kmsg.Response) { respc <- resp }) {
+	if !c.handOver(ctx, req, func(resp kmsg.Response) { respc <- resp }) {
 		return nil
 	}
+	signal(c.groupsc)
 	select {
 	case resp := <-respc:
-		return c.restrict(req, resp)
+		return resp
 	case <-ctx.Done():
 		return nil
 	}
+}
+
+// awaitRebalance is coordinate for a request that waits for the other members of its group, which
+// can take minutes. It stops waiting if the client disconnects.
+func (c *conn) awaitRebalance(ctx context.Context, req kmsg.Request) kmsg.Response {
+	c.structs.Release() // the request counts against maxCoordinatorBytes
+	ctx, stop := c.whileConnected(ctx)
+	defer stop()
+	return c.coordinate(ctx, req)
 }
 
 // whileConnected returns a context that also ends when the client closes the connection. The caller
@@ -67,52 +64,26 @@ func (c *conn) whileConnected(ctx context.Context) (_ context.Context, stop func
 	}
 }
 
-// reserveForGroups adapts the reservation to what a request asks of the coordinator.
-func (c *conn) reserveForGroups(ctx context.Context, req kmsg.Request) error {
-	unknownSize := false
-	switch req := req.(type) {
-	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
-		c.structs.Release() // they can wait for minutes, and count against maxCoordinatorBytes
-	case *kmsg.ListGroupsRequest, *kmsg.DescribeGroupsRequest:
-		unknownSize = true
-	case *kmsg.OffsetFetchRequest:
-		unknownSize = req.Topics == nil
-	}
-	if !unknownSize {
-		return nil
-	}
-	// The response depends on the state, not on the request. Only two such are built at a time.
+// reserveForState reserves memory for a response whose size depends on the state of the groups, not
+// on the request. Only two such responses are built at a time.
+func (c *conn) reserveForState(ctx context.Context) error {
 	return c.reserve(ctx, int(c.decoded.Total()/2))
 }
 
-// confirmCoordinator confirms the state that a request to the coordinator reads. It returns an
-// error response if the request must not be answered from the state that this node has.
-func (s *Server) confirmCoordinator(ctx context.Context, req kmsg.Request) (refusal kmsg.Response) {
-	shardOf := func(name string) uint64 { return shardGroup(topics.GroupShard(name, s.o.Shards)) }
-	var shards []uint64
-	switch req := req.(type) {
-	case *kmsg.OffsetCommitRequest: // the shard needs no confirmation, because a commit is bound to its term
-		if !s.confirmer.serves(shardOf(req.Group)) || !s.confirmer.all(ctx, backend.Catalogue) {
-			return &kmsg.OffsetCommitResponse{Version: req.Version, Topics: refuseCommits(req.Topics, notCoordinator)}
-		}
-	case *kmsg.OffsetFetchRequest:
-		if !s.confirmer.serves(shardOf(req.Group)) || !s.confirmer.all(ctx, backend.Catalogue, shardOf(req.Group)) {
-			return refuseOffsetFetch(req, notCoordinator)
-		}
-	// For the next two it is enough to wait: a node that is cut off stops leading, and the
-	// coordinator then drops its groups.
-	case *kmsg.DescribeGroupsRequest:
-		for _, name := range req.Groups {
-			shards = append(shards, shardOf(name))
-		}
-		s.confirmer.groups(ctx, shards...)
-	case *kmsg.ListGroupsRequest:
-		for shard := range s.o.Shards {
-			shards = append(shards, shardGroup(shard))
-		}
-		s.confirmer.groups(ctx, shards...)
-	}
-	return nil
+// groupShard returns the raft group that stores a consumer group.
+func (c *conn) groupShard(name string) uint64 { return shardGroup(topics.GroupShard(name, c.o.Shards)) }
+
+// confirm calls confirmer.groups with a timeout. A caller that reads only the groups in memory may
+// ignore the result: a node that is cut off stops leading, and the coordinator then drops them.
+func (c *conn) confirm(ctx context.Context, raftGroups ...uint64) (confirmed []uint64) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return c.confirmer.groups(ctx, raftGroups...)
+}
+
+// confirmAll is like confirm for distinct raft groups, and reports whether all are confirmed.
+func (c *conn) confirmAll(ctx context.Context, raftGroups ...uint64) bool {
+	return len(c.confirm(ctx, raftGroups...)) == len(raftGroups)
 }
 
 // mayUseGroup reports whether the client may see and join a consumer group. If the group has
@@ -138,117 +109,4 @@ func (c *conn) authorizeGroup(name string) bool {
 		c.logDenial(v1alpha1.GroupDenied(c.who, v1alpha1.EscapeGroupName(name)))
 	}
 	return ok
-}
-
-// coordinate passes a request to the coordinator, unless the client lacks the permission. The
-// Coordinator itself knows nothing about permissions. The rules for reply are those of
-// Coordinator.Handle.
-func (c *conn) coordinate(req kmsg.Request, reply func(kmsg.Response)) {
-	if resp := c.refuseGroup(req); resp != nil {
-		reply(resp)
-		return
-	}
-	if commit, ok := req.(*kmsg.OffsetCommitRequest); ok {
-		reply = c.restrictCommit(commit, reply)
-	}
-	c.coordinator.Handle(req, c.client, reply)
-	signal(c.groupsc)
-}
-
-// refuseGroup checks whether the client may make a request about consumer groups. It returns an
-// error response if not, and nil if the request is allowed.
-func (c *conn) refuseGroup(req kmsg.Request) kmsg.Response {
-	const refused = groupAuthorizationFailed
-	switch req := req.(type) {
-	case *kmsg.JoinGroupRequest:
-		if !c.authorizeGroup(req.Group) {
-			return &kmsg.JoinGroupResponse{Version: req.Version, ErrorCode: refused, Generation: -1}
-		}
-	case *kmsg.SyncGroupRequest:
-		if !c.authorizeGroup(req.Group) {
-			return &kmsg.SyncGroupResponse{Version: req.Version, ErrorCode: refused}
-		}
-	case *kmsg.HeartbeatRequest:
-		if !c.authorizeGroup(req.Group) {
-			return &kmsg.HeartbeatResponse{Version: req.Version, ErrorCode: refused}
-		}
-	case *kmsg.LeaveGroupRequest:
-		if !c.authorizeGroup(req.Group) {
-			return &kmsg.LeaveGroupResponse{Version: req.Version, ErrorCode: refused}
-		}
-	case *kmsg.OffsetFetchRequest:
-		if !c.authorizeGroup(req.Group) {
-			return refuseOffsetFetch(req, refused)
-		}
-	case *kmsg.OffsetCommitRequest:
-		if !c.authorizeGroup(req.Group) {
-			return &kmsg.OffsetCommitResponse{Version: req.Version, Topics: refuseCommits(req.Topics, refused)}
-		}
-	case *kmsg.DeleteGroupsRequest:
-		if c.authorize("") != nil {
-			resp := &kmsg.DeleteGroupsResponse{Version: req.Version}
-			for _, name := range distinct(req.Groups) {
-				resp.Groups = append(resp.Groups, kmsg.DeleteGroupsResponseGroup{Group: name, ErrorCode: refused})
-			}
-			return resp
-		}
-	}
-	return nil
-}
-
-func refuseCommits(wanted []kmsg.OffsetCommitRequestTopic, c code) (refused []kmsg.OffsetCommitResponseTopic) {
-	for _, want := range wanted {
-		out := kmsg.OffsetCommitResponseTopic{Topic: want.Topic}
-		for _, p := range want.Partitions {
-			out.Partitions = append(out.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: c})
-		}
-		refused = append(refused, out)
-	}
-	return refused
-}
-
-// restrictCommit removes from req the topics that the client may not read. It returns a wrapper
-// around reply that adds an error for each removed topic to the response.
-func (c *conn) restrictCommit(req *kmsg.OffsetCommitRequest, reply func(kmsg.Response)) func(kmsg.Response) {
-	var denied []kmsg.OffsetCommitRequestTopic
-	req.Topics = slices.DeleteFunc(req.Topics, func(want kmsg.OffsetCommitRequestTopic) bool {
-		err := c.authorize(want.Topic)
-		if err != nil {
-			denied = append(denied, want)
-		}
-		return err != nil
-	})
-	return func(resp kmsg.Response) {
-		commit := resp.(*kmsg.OffsetCommitResponse)
-		commit.Topics = append(commit.Topics, refuseCommits(denied, topicAuthorizationFailed)...)
-		reply(resp)
-	}
-}
-
-// restrict takes a response of the coordinator, and removes the groups and offsets that the client
-// may not see.
-func (c *conn) restrict(req kmsg.Request, resp kmsg.Response) kmsg.Response {
-	switch resp := resp.(type) {
-	case *kmsg.ListGroupsResponse:
-		resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !c.mayUseGroup(g.Group) })
-	case *kmsg.DescribeGroupsResponse:
-		for i, g := range resp.Groups {
-			if !c.authorizeGroup(g.Group) {
-				resp.Groups[i] = kmsg.NewDescribeGroupsResponseGroup()
-				resp.Groups[i].Group, resp.Groups[i].ErrorCode = g.Group, groupAuthorizationFailed
-			}
-		}
-	case *kmsg.OffsetFetchResponse:
-		if req.(*kmsg.OffsetFetchRequest).Topics == nil {
-			resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.OffsetFetchResponseTopic) bool { return !c.who.MayRead(t.Topic) })
-		}
-		for _, t := range resp.Topics {
-			if c.authorize(t.Topic) != nil {
-				for i, p := range t.Partitions {
-					t.Partitions[i] = noOffset(p.Partition, topicAuthorizationFailed)
-				}
-			}
-		}
-	}
-	return resp
 }

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -226,46 +225,6 @@ func isNewer(id, other string) bool {
 	return len(id) > idSuffixBytes && len(other) > idSuffixBytes && id[len(id)-idSuffixBytes:] > other[len(other)-idSuffixBytes:]
 }
 
-func (c *Coordinator) listLocked(req *kmsg.ListGroupsRequest) kmsg.Response {
-	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
-	maps.DeleteFunc(c.groups, func(_ string, g *group) bool { return g.unused() })
-	all := map[string]*group{}
-	for shard := range c.terms {
-		if term := c.followLocked(shard); term != 0 {
-			for _, stored := range c.o.Backend.ConsumerGroups(shard) {
-				if c.groups[stored.Name] == nil {
-					all[stored.Name] = loadGroup(c, stored, term)
-				}
-			}
-		}
-	}
-	maps.Copy(all, c.groups)
-	wanted := map[string]bool{}
-	for _, state := range req.StatesFilter {
-		wanted[strings.ToLower(state)] = true
-	}
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if g := all[name]; len(wanted) == 0 || wanted[strings.ToLower(g.state)] {
-			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: name, ProtocolType: g.protocolType, GroupState: g.state})
-		}
-	}
-	return resp
-}
-
-func (c *Coordinator) describeLocked(req *kmsg.DescribeGroupsRequest) kmsg.Response {
-	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
-	for _, name := range distinct(req.Groups) {
-		out := kmsg.NewDescribeGroupsResponseGroup()
-		out.Group = name
-		g, code := c.groupLocked(name)
-		if out.ErrorCode = code; code == none {
-			g.describe(&out)
-		}
-		resp.Groups = append(resp.Groups, out)
-	}
-	return resp
-}
-
 // distinct returns items without repetitions, so that a small request cannot cause a huge response.
 func distinct[T comparable](items []T) []T {
 	seen := map[T]bool{}
@@ -276,32 +235,12 @@ func distinct[T comparable](items []T) []T {
 	})
 }
 
-func (c *Coordinator) deleteLocked(req *kmsg.DeleteGroupsRequest, reply func(kmsg.Response)) {
-	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
-	names := distinct(req.Groups)
-	resp.Groups = make([]kmsg.DeleteGroupsResponseGroup, len(names))
-	var left atomic.Int32
-	left.Store(int32(len(names)) + 1)
-	finishOne := func() {
-		if left.Add(-1) == 0 {
-			reply(resp)
-		}
+// memberLocked returns the sender of a request, if it is a member of the current generation.
+func (c *Coordinator) memberLocked(name, id string, instanceID *string, generation int32) (*group, *member, code) {
+	g, code := c.groupLocked(name)
+	if code != none {
+		return nil, nil, code
 	}
-	for i, name := range names {
-		out := &resp.Groups[i]
-		g, code := c.groupLocked(name)
-		if code == none && len(g.members) > 0 {
-			code = nonEmptyGroup
-		}
-		if out.Group, out.ErrorCode = name, code; code != none {
-			finishOne()
-			continue
-		}
-		clear(g.invited)
-		c.o.Backend.ChangeGroup(topics.GroupChange{Name: name, Term: g.term, Delete: true}, func(err error) {
-			out.ErrorCode = c.changeCode(name, err)
-			finishOne()
-		})
-	}
-	finishOne()
+	m, code := g.current(id, instanceID, generation)
+	return g, m, code
 }

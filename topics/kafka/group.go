@@ -281,18 +281,3 @@ func (m *member) size() int {
 	}
 	return n
 }
-
-// describe fills in a DescribeGroups response. Like Kafka, it includes the protocol and the
-// members' metadata and assignments only while the group is stable, because a rebalance may change
-// them.
-func (g *group) describe(out *kmsg.DescribeGroupsResponseGroup) {
-	out.State, out.ProtocolType = g.state, g.protocolType
-	for _, m := range g.members {
-		described := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.id, InstanceID: m.instanceID, ClientID: m.client.ID, ClientHost: "/" + m.client.Host}
-		if g.state == stateStable {
-			out.Protocol, described.MemberAssignment = g.protocol, m.assignment
-			described.ProtocolMetadata, _ = m.metadata(g.protocol)
-		}
-		out.Members = append(out.Members, described)
-	}
-}
