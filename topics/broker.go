@@ -21,6 +21,7 @@ type Broker struct {
 	stored     uint64 // number of messages stored since the state was created or restored
 	bytes      uint64 // sum of Extent.Bytes over all partitions
 	removals   uint64 // how often messages were removed; see Removed
+	advanced   uint64 // the elapsed time at which expired rows were last removed
 	topics     map[uint64]topicState
 	partitions map[Stream]*partition
 	recent     *partition // caches the most recently used partition
@@ -77,7 +78,7 @@ const maxWindowUS = 1 << 60
 func NewBroker() *Broker {
 	return &Broker{
 		machine: newMachine(), dedupIDs: defaultDedupIDs, round: 1, topics: map[uint64]topicState{}, partitions: map[Stream]*partition{},
-		producers: newProducerTable(), batchers: newProducerTable(), groups: newGroupTable(),
+		producers: newProducerTable(stateProducer), batchers: newProducerTable(stateBatcher), groups: newGroupTable(),
 	}
 }
 
@@ -104,9 +105,7 @@ func (b *Broker) remove(bytes uint64) {
 func (b *Broker) Stored() uint64 { return b.stored }
 
 func (b *Broker) execute(e *Entry, c *Command, r *Result) {
-	b.producers.advance(b.elapsed)
-	b.batchers.advance(b.elapsed)
-	b.groups.advance(b.elapsed)
+	b.advance()
 	switch c.Kind {
 	case KindPublish, KindProducer, KindLookup, KindSkip:
 		b.message(e, c, r)
@@ -442,9 +441,4 @@ func (b *Broker) EarliestStamp(s Stream, ms uint64) uint64 {
 		ms -= min(ms, p.aheadMS)
 	}
 	return min(ms, maxStampTS/1000) * 1000
-}
-
-// forgets reports whether the shard has ids, producers or consumer groups that expire as time passes.
-func (b *Broker) forgets() bool {
-	return b.ids.inWindow(b.elapsed) || len(b.producers.known)+len(b.batchers.known)+len(b.groups.known) > 0
 }

@@ -8,20 +8,24 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// Checkpoint copies what has changed since the last checkpoint. Each change is returned only once,
-// so the caller must make this checkpoint durable before it takes the next one. If it cannot, it
-// must exit.
-func (b *Broker) Checkpoint() *Checkpoint {
-	c := b.checkpoint(b)
-	c.ids = b.ids.border
-	c.producers, c.batchers = b.producers.forgotten, b.batchers.forgotten
-	c.unloaded, c.indexed = b.hot.unloaded, b.hot.indexed
-	topics, partitions := b.changed, make([]partition, len(b.dirty))
-	for i, p := range b.dirty {
+func (b *Broker) meta(x *coder) {
+	x.u64(&b.dedupIDs, &b.elapsed, &b.ids.border, &b.producers.heard, &b.producers.forgotten, &b.producers.epochs, &b.catalogueIndex)
+	repeated(x, (*[]clockSample)(&b.samples), maxSamples, (*clockSample).fields)
+	if x.optional(b.batchers.heard != 0) {
+		x.u64(&b.batchers.heard, &b.batchers.forgotten)
+	}
+}
+
+// topicTable has the topics and partitions of a shard.
+type topicTable struct{ b *Broker }
+
+func (t topicTable) checkpoint(c *Checkpoint) {
+	topics, partitions := t.b.changed, make([]partition, len(t.b.dirty))
+	for i, p := range t.b.dirty {
 		p.dirty = false
 		partitions[i] = *p
 	}
-	b.changed, b.dirty = nil, nil
+	t.b.changed, t.b.dirty = nil, nil
 	c.deferred = append(c.deferred, func() {
 		for i := range topics {
 			if topics[i].deleted {
@@ -34,25 +38,37 @@ func (b *Broker) Checkpoint() *Checkpoint {
 			c.add(statePartition, &partitions[i])
 		}
 	})
-	if planted.Bug != planted.DedupInMemory {
-		b.producers.checkpoint(c, stateProducer)
-		b.ids.checkpoint(c)
-	}
-	if planted.Bug != planted.BatchersInMemory {
-		b.batchers.checkpoint(c, stateBatcher)
-	}
-	b.drops.checkpoint(c)
-	b.groups.checkpoint(c)
-	b.hot.checkpoint(c)
-	return c
+	c.filter(stateTopic, (*StateFilter).addTopic)
+	c.filter(statePartition, (*StateFilter).topicExists)
 }
 
-func (b *Broker) meta(x *coder) {
-	x.u64(&b.dedupIDs, &b.elapsed, &b.ids.border, &b.producers.heard, &b.producers.forgotten, &b.producers.epochs, &b.catalogueIndex)
-	repeated(x, (*[]clockSample)(&b.samples), maxSamples, (*clockSample).fields)
-	if x.optional(b.batchers.heard != 0) {
-		x.u64(&b.batchers.heard, &b.batchers.forgotten)
+func (t topicTable) forgetCheckpoints() {
+	t.b.changed = slices.Collect(maps.Values(t.b.topics))
+	t.b.dirty = slices.Collect(maps.Values(t.b.partitions))
+	for _, p := range t.b.dirty {
+		p.dirty = true
 	}
+}
+
+func (t topicTable) restore(r *restoring) bool {
+	b := t.b
+	switch r.kind {
+	case stateTopic:
+		var s topicState
+		r.read(&s)
+		b.topics[s.uid] = s
+	case statePartition:
+		p := &partition{}
+		if r.read(p) && !b.gone(p.UID) {
+			b.partitions[p.Stream] = p
+			b.bytes += p.Bytes
+			p.round = b.round
+			b.touched = append(b.touched, p.Stream)
+		}
+	default:
+		return false
+	}
+	return true
 }
 
 func (t *topicState) key(x *coder) { x.key64(&t.uid) }
@@ -98,31 +114,99 @@ func (r *run) fields(x *coder) {
 	x.u32(&r.count)
 }
 
-func (t *producerTable) checkpoint(c *Checkpoint, kind byte) {
+func (t *producerTable) checkpoint(c *Checkpoint) {
+	forgotten := t.forgotten
+	c.filter(t.record, func(f *StateFilter) bool {
+		var heard uint64
+		f.value.take(24) // skip the three 8-byte fields "epoch", "before" and "last"
+		f.value.u64(&heard)
+		return heard > forgotten
+	})
+	if planted.Bug == planted.DedupInMemory && t.record == stateProducer || planted.Bug == planted.BatchersInMemory && t.record == stateBatcher {
+		return
+	}
 	for p := range t.changed {
-		c.add(kind, p)
+		c.add(t.record, p)
 	}
 	t.changed = map[*producer]bool{}
+}
+
+func (t *producerTable) forgetCheckpoints() {
+	for _, p := range t.known {
+		t.changed[p] = true
+	}
+}
+
+func (t *producerTable) restore(r *restoring) bool {
+	if r.kind != t.record {
+		return false
+	}
+	if p := new(producer); r.read(p) && p.heard > t.forgotten {
+		t.known[p.producerKey] = p
+	}
+	return true
+}
+
+// restoreOrder orders the restored producers by the time of their last commands.
+func (t *producerTable) restoreOrder() {
+	byTime := func(a, b *producer) int { return cmp.Compare(a.heard, b.heard) }
+	for _, p := range slices.SortedFunc(maps.Values(t.known), byTime) {
+		t.insert(p)
+	}
 }
 
 func (s *idSlot) key(x *coder)   { x.bytes(s.Hash[:]) }
 func (s *idSlot) value(x *coder) { x.u64(&s.offset, &s.expiry) }
 
-func (t *idTable) checkpoint(c *Checkpoint) {
-	fresh, count := t.fresh, int(t.count)
-	if t.manyFresh {
-		fresh = slices.Clone(t.slots)
+// dedupTable has the message ids of a shard.
+type dedupTable struct{ b *Broker }
+
+func (dedupTable) advance(uint64)            {} // ids are forgotten only to make room
+func (t dedupTable) expires(now uint64) bool { return t.b.ids.inWindow(now) }
+func (t dedupTable) forgetCheckpoints()      { t.b.ids.fresh, t.b.ids.manyFresh = nil, true }
+
+func (t dedupTable) checkpoint(c *Checkpoint) {
+	ids := &t.b.ids
+	fresh, count, border := ids.fresh, int(ids.count), ids.border
+	c.filter(stateID, func(f *StateFilter) bool {
+		var s idSlot
+		s.value(&f.value)
+		return s.expiry/second >= border
+	})
+	if planted.Bug == planted.DedupInMemory {
+		return
 	}
-	t.fresh, t.manyFresh = nil, false
+	if ids.manyFresh {
+		fresh = slices.Clone(ids.slots)
+	}
+	ids.fresh, ids.manyFresh = nil, false
 	c.deferred = append(c.deferred, func() {
 		const recordBytes = 1 + 16 + 16
 		c.grow(min(len(fresh), count), recordBytes)
 		for i := range fresh {
-			if s := &fresh[i]; s.expiry != 0 && s.expiry/second >= c.ids {
+			if s := &fresh[i]; s.expiry != 0 && s.expiry/second >= border {
 				c.add(stateID, s)
 			}
 		}
 	})
+}
+
+func (t dedupTable) restore(r *restoring) bool {
+	if r.kind != stateID {
+		return false
+	}
+	ids := &t.b.ids
+	var s idSlot
+	if !r.read(&s) || s.expiry == 0 || ids.forgotten(&s) {
+		return true
+	}
+	ids.grow(max(t.b.dedupIDs, ids.count+1))
+	if ids.slots[ids.find(&s.Hash)].expiry != 0 {
+		r.key.fail() // duplicate record
+	} else {
+		ids.put(s)
+	}
+	return true
 }
 
 // itemRecord is the record in a checkpoint that says where in the log a batch is stored.
@@ -144,7 +228,17 @@ func (r *itemRecord) value(x *coder) {
 	x.u32(&r.count, &r.offset, &r.length)
 }
 
-func (h *hotIndex) checkpoint(c *Checkpoint) {
+// itemTable has the positions of the batches that are not in index files yet.
+type itemTable struct{ b *Broker }
+
+func (t itemTable) checkpoint(c *Checkpoint) {
+	h := &t.b.hot
+	indexed := hotIndex{unloaded: h.unloaded, indexed: h.indexed}
+	c.filter(stateItem, func(f *StateFilter) bool {
+		var segment uint64
+		f.key.key64(&segment)
+		return !indexed.has(segment)
+	})
 	for _, g := range h.segments {
 		number, entries, unsaved := g.number, g.entries, make([]sealedStream, 0, len(g.streams))
 		for p, s := range g.streams {
@@ -164,84 +258,25 @@ func (h *hotIndex) checkpoint(c *Checkpoint) {
 	}
 }
 
-// Restore loads checkpointed state into a new Broker. Each call of next must return one record, in
-// key order, and io.EOF after the last one. If several checkpoints have a record with the same key,
-// next must return only the newest. Restore does not retain key or value. After an error the Broker
-// must not be used.
-func (b *Broker) Restore(next func() (key, value []byte, err error)) error {
-	err := b.restore(next, b)
-	b.producers.restoreOrder()
-	b.batchers.restoreOrder()
-	return err
-}
-
-func (t *producerTable) restoreRecord(r *restoring) {
-	if p := new(producer); r.read(p) && p.heard > t.forgotten {
-		t.known[p.producerKey] = p
-	}
-}
-
-// restoreOrder orders the restored producers by the time of their last commands.
-func (t *producerTable) restoreOrder() {
-	byTime := func(a, b *producer) int { return cmp.Compare(a.heard, b.heard) }
-	for _, p := range slices.SortedFunc(maps.Values(t.known), byTime) {
-		t.insert(p)
-	}
-}
-
-func (b *Broker) restoreRecord(r *restoring) {
-	switch r.kind {
-	case stateTopic:
-		var t topicState
-		r.read(&t)
-		b.topics[t.uid] = t
-	case statePartition:
-		p := &partition{}
-		if r.read(p) && !b.gone(p.UID) {
-			b.partitions[p.Stream] = p
-			b.bytes += p.Bytes
-			p.round = b.round
-			b.touched = append(b.touched, p.Stream)
+func (t itemTable) forgetCheckpoints() {
+	for _, g := range t.b.hot.segments {
+		for _, s := range g.streams {
+			s.saved = 0
 		}
-	case stateProducer:
-		b.producers.restoreRecord(r)
-	case stateBatcher:
-		b.batchers.restoreRecord(r)
-	case stateGroup:
-		b.groups.restoreGroup(r)
-	case stateCommitted:
-		b.groups.restoreOffset(r)
-	case stateDrops:
-		r.read(&b.drops)
-	case stateID:
-		b.restoreID(r)
-	case stateItem:
-		b.restoreItem(r)
-	default:
-		r.key.fail()
 	}
 }
 
-func (b *Broker) restoreID(r *restoring) {
-	var s idSlot
-	if !r.read(&s) || s.expiry == 0 || b.ids.forgotten(&s) {
-		return
+func (t itemTable) restore(r *restoring) bool {
+	if r.kind != stateItem {
+		return false
 	}
-	b.ids.grow(max(b.dedupIDs, b.ids.count+1))
-	if b.ids.slots[b.ids.find(&s.Hash)].expiry != 0 {
-		r.key.fail() // duplicate record
-		return
-	}
-	b.ids.put(s)
-}
-
-func (b *Broker) restoreItem(r *restoring) {
 	var it itemRecord
-	if !r.read(&it) || b.hot.has(it.segment) {
-		return
+	if !r.read(&it) || t.b.hot.has(it.segment) {
+		return true
 	}
-	if p := b.partitions[it.Stream]; p != nil {
-		s := b.hot.segment(it.segment).add(p, it.hotEntry, it.hotItem)
+	if p := t.b.partitions[it.Stream]; p != nil {
+		s := t.b.hot.segment(it.segment).add(p, it.hotEntry, it.hotItem)
 		s.saved = len(s.items)
 	}
+	return true
 }

@@ -238,6 +238,8 @@ func (t *groupTable) advance(now uint64) {
 	}
 }
 
+func (t *groupTable) expires(uint64) bool { return len(t.known) > 0 }
+
 // ConsumerGroup returns the consumer group with this name.
 func (b *Broker) ConsumerGroup(name string) (ConsumerGroup, bool) {
 	if g := b.groups.known[name]; g != nil {
@@ -316,6 +318,18 @@ func (t *groupTable) forgetCheckpoints() {
 			t.changedOffsets[offsetKey{name, s}] = true
 		}
 	}
+}
+
+func (t *groupTable) restore(r *restoring) bool {
+	switch r.kind {
+	case stateGroup:
+		t.restoreGroup(r)
+	case stateCommitted:
+		t.restoreOffset(r)
+	default:
+		return false
+	}
+	return true
 }
 
 func (t *groupTable) restoreGroup(r *restoring) {

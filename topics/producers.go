@@ -28,8 +28,9 @@ func runsOf(dedupIDs uint64) int { return int(dedupIDs) + 4*rememberedSeqs }
 // producerTable tracks the sequence numbers of producers, separately for each partition. When it is
 // full, it forgets the least recently active producer.
 type producerTable struct {
-	known map[producerKey]*producer
-	order *list.List // of *producer, in the order of their last commands
+	record byte // the kind of its records in a checkpoint
+	known  map[producerKey]*producer
+	order  *list.List // of *producer, in the order of their last commands
 	// The fields heard and forgotten are elapsed times, like producer.heard. The field heard is the
 	// latest time at which any producer was active. The field forgotten is a cutoff: producers that
 	// were last active at or before it have been removed from the table.
@@ -43,8 +44,8 @@ type producerTable struct {
 	changed map[*producer]bool // the producers that have changed since the last checkpoint
 }
 
-func newProducerTable() producerTable {
-	return producerTable{known: map[producerKey]*producer{}, order: list.New(), changed: map[*producer]bool{}}
+func newProducerTable(record byte) producerTable {
+	return producerTable{record: record, known: map[producerKey]*producer{}, order: list.New(), changed: map[*producer]bool{}}
 }
 
 type producerKey struct {
@@ -267,3 +268,5 @@ func (t *producerTable) advance(now uint64) {
 		t.forget(p)
 	}
 }
+
+func (t *producerTable) expires(uint64) bool { return len(t.known) > 0 }

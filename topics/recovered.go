@@ -234,10 +234,19 @@ func (d *drops) add(x drop) {
 }
 
 func (d *drops) checkpoint(c *Checkpoint) {
-	if d.unsaved || c.Full && len(d.list) > 0 {
+	if d.unsaved {
 		c.add(stateDrops, d)
 		d.unsaved = false
 	}
+}
+
+func (d *drops) forgetCheckpoints() { d.unsaved = len(d.list) > 0 }
+
+func (d *drops) restore(r *restoring) bool {
+	if r.kind == stateDrops {
+		r.read(d)
+	}
+	return r.kind == stateDrops
 }
 
 func (d *drops) key(*coder) {}

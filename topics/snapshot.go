@@ -68,7 +68,7 @@ func (s *StagedBroker) Complete(next func() (key, value []byte, err error)) erro
 // still use it, but it must neither apply entries nor take a checkpoint.
 func (b *Broker) ReleaseDedup() {
 	b.ids.slots, b.ids.fresh = nil, nil
-	b.producers, b.batchers = newProducerTable(), newProducerTable()
+	b.producers, b.batchers = newProducerTable(stateProducer), newProducerTable(stateBatcher)
 }
 
 // Successor reads the records of a snapshot into a new Catalogue, which shares its unchanged topics

@@ -28,6 +28,8 @@ const (
 	stateAssigned  = 15
 	stateLayout    = 16
 	stateDrops     = 17
+
+	stateKinds = 18 // above all kinds
 )
 
 // resultKeyBytes is the size of the key of a stateResult.
@@ -54,13 +56,8 @@ type Checkpoint struct {
 	// deferred holds encoding work that is put off until Sort is called. The group's lock is held
 	// while a checkpoint is taken. To release the lock sooner, the data is only copied at that time.
 	deferred []func()
-	// The remaining fields are copied from the Broker. They tell StateFilter which records are
-	// obsolete.
-	ids       uint64 // idTable.border
-	producers uint64 // Broker.producers.forgotten
-	batchers  uint64 // Broker.batchers.forgotten
-	unloaded  uint64 // hotIndex.unloaded
-	indexed   bool   // hotIndex.indexed
+	// filters has the function that tells obsolete records apart, for the kinds that have one.
+	filters map[byte]func(*StateFilter) bool
 }
 
 // stateRef locates one encoded record in the buffer of a Checkpoint. A record is a key followed by
@@ -331,10 +328,23 @@ func (m *machine) restoredSessions() error {
 // topics, and the positions of batches that index files now hold. Keep must be called for every
 // record, in key order.
 type StateFilter struct {
-	c    *Checkpoint
-	uids []uint64
-	at   int
-	kind byte
+	c *Checkpoint
+	// The current record. The key is what follows the kind.
+	kind       byte
+	key, value coder
+	keep       func(*StateFilter) bool // the filter for kind, or nil
+
+	uids []uint64 // the topics so far
+	at   int      // the position of topicExists in uids
+}
+
+// filter registers the function that reports whether a filter's current record is kept, for one
+// kind of record. It is called without the group's lock, so it must use only copied values.
+func (c *Checkpoint) filter(kind byte, keep func(*StateFilter) bool) {
+	if c.filters == nil {
+		c.filters = map[byte]func(*StateFilter) bool{}
+	}
+	c.filters[kind] = keep
 }
 
 // Filter returns a new filter for the state at this checkpoint.
@@ -342,37 +352,26 @@ func (c *Checkpoint) Filter() *StateFilter { return &StateFilter{c: c} }
 
 // Keep reports whether a record is kept.
 func (f *StateFilter) Keep(key, value []byte) bool {
-	k, v := coder{b: key, decoding: true}, coder{b: value, decoding: true}
+	f.key, f.value = coder{b: key, decoding: true}, coder{b: value, decoding: true}
 	var kind uint8
-	if k.u8(&kind); kind != f.kind {
-		f.kind, f.at = kind, 0
+	if f.key.u8(&kind); kind != f.kind {
+		f.kind, f.keep, f.at = kind, f.c.filters[kind], 0
 	}
-	var n, expiry uint64
-	switch kind {
-	case stateTopic:
-		k.key64(&n)
-		f.uids = append(f.uids, n)
-	case statePartition:
-		k.key64(&n)
-		return f.exists(n)
-	case stateProducer, stateBatcher:
-		v.take(24) // skip the three 8-byte fields "epoch", "before" and "last"
-		if v.u64(&n); kind == stateBatcher {
-			return n > f.c.batchers
-		}
-		return n > f.c.producers
-	case stateID:
-		v.u64(&n, &expiry)
-		return expiry/second >= f.c.ids
-	case stateItem:
-		k.key64(&n)
-		return !f.c.indexed || n > f.c.unloaded
-	}
+	return f.keep == nil || f.keep(f)
+}
+
+// addTopic is the filter for topics. It keeps them all.
+func (f *StateFilter) addTopic() bool {
+	var uid uint64
+	f.key.key64(&uid)
+	f.uids = append(f.uids, uid)
 	return true
 }
 
-// exists reports whether a topic exists. Successive calls must pass the uids in ascending order.
-func (f *StateFilter) exists(uid uint64) bool {
+// topicExists is the filter for records whose key begins with the uid of a topic.
+func (f *StateFilter) topicExists() bool {
+	var uid uint64
+	f.key.key64(&uid)
 	for f.at < len(f.uids) && f.uids[f.at] < uid {
 		f.at++
 	}
