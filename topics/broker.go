@@ -106,38 +106,26 @@ func (b *Broker) Stored() uint64 { return b.stored }
 
 func (b *Broker) execute(e *Entry, c *Command, r *Result) {
 	b.advance()
-	switch c.Kind {
-	case KindPublish, KindProducer, KindLookup, KindSkip:
-		b.message(e, c, r)
-	case KindConfigure:
-		b.configure(c, r)
-	case KindDrop:
-		b.drop(c, r)
-	case KindClock:
-		b.clock(e, c, r)
-	case KindRefused:
-		var f refused
-		err := decode(c.Body, &f)
-		r.Code = f.Code
-		r.UID = f.UID
-		r.Partition = f.Partition
-		if err != nil {
-			r.Code = Malformed
-		}
-	case KindLimits:
-		var f limits
-		if c.read(&f, r) {
-			b.dedupIDs, r.Offset = f.DedupIDs, f.DedupIDs
-		}
-	case KindTrim:
-		b.trim(c, r)
-	case KindGroup:
-		var f GroupChange
-		if c.read(&f, r) {
-			r.Code = b.groups.change(&f, e.Term, b.elapsed)
-		}
-	default:
+	if execute := kindTable[c.Kind].shard; execute != nil {
+		execute(b, e, c, r)
+	} else {
 		r.Code = Malformed
+	}
+}
+
+func (b *Broker) refused(_ *Entry, c *Command, r *Result) {
+	var f refused
+	err := decode(c.Body, &f)
+	r.Code, r.UID, r.Partition = f.Code, f.UID, f.Partition
+	if err != nil {
+		r.Code = Malformed
+	}
+}
+
+func (b *Broker) limits(_ *Entry, c *Command, r *Result) {
+	var f limits
+	if c.read(&f, r) {
+		b.dedupIDs, r.Offset = f.DedupIDs, f.DedupIDs
 	}
 }
 
@@ -361,7 +349,7 @@ func (b *Broker) takeTouched() []Stream {
 	return touched
 }
 
-func (b *Broker) configure(c *Command, r *Result) {
+func (b *Broker) configure(_ *Entry, c *Command, r *Result) {
 	var f configure
 	if !c.read(&f, r) {
 		return
@@ -383,7 +371,7 @@ func (b *Broker) configure(c *Command, r *Result) {
 	r.Effect = Configured
 }
 
-func (b *Broker) drop(c *Command, r *Result) {
+func (b *Broker) drop(_ *Entry, c *Command, r *Result) {
 	var f drop
 	if !c.read(&f, r) {
 		return

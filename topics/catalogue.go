@@ -76,41 +76,21 @@ func NewCatalogue() *Catalogue {
 func (c *Catalogue) Apply(e Entry) ([]Outcome, error) { return c.apply(&e, c) }
 
 func (c *Catalogue) execute(e *Entry, cmd *Command, r *Result) {
-	switch cmd.Kind {
-	case KindForm:
-		c.form(cmd, r)
-	case KindEnter:
-		c.enter(e, cmd, r)
-	case KindReplace:
-		c.replace(e, cmd, r)
-	case KindCreate, KindPut:
-		c.put(e, cmd, r)
-	case KindDelete:
-		c.delete(e, cmd, r)
-	case KindClock:
-		c.clock(e, cmd, r)
-	case KindStart: // nothing to do: apply has already recorded the new forwarding session
-		if len(cmd.Body) > 0 {
-			r.Code = Malformed
-		}
-	case KindConfirm:
-		c.confirm(cmd, r)
-	case KindLevel:
-		c.raised(cmd, r)
-	case KindLayout:
-		c.changeLayout(e, cmd, r)
-	case KindPlace:
-		c.place(e, cmd, r)
-	case KindMoved:
-		c.moved(e, cmd, r)
-	case KindRecovered:
-		c.recover(e, cmd, r)
-	default:
+	if execute := kindTable[cmd.Kind].catalogue; execute != nil {
+		execute(c, e, cmd, r)
+	} else {
 		r.Code = Malformed
 	}
 }
 
-func (c *Catalogue) form(cmd *Command, r *Result) {
+// start only checks the command, because apply has already recorded the new forwarding session.
+func (c *Catalogue) start(_ *Entry, cmd *Command, r *Result) {
+	if len(cmd.Body) > 0 {
+		r.Code = Malformed
+	}
+}
+
+func (c *Catalogue) form(_ *Entry, cmd *Command, r *Result) {
 	var f Form
 	switch {
 	case !cmd.read(&f, r):

@@ -95,7 +95,7 @@ func (c *Catalogue) wait(rec *topicRecord, index uint64) {
 	c.pending = append(c.pending, place{index, rec.uid})
 }
 
-func (c *Catalogue) confirm(cmd *Command, r *Result) {
+func (c *Catalogue) confirm(_ *Entry, cmd *Command, r *Result) {
 	var f Confirm
 	if !cmd.read(&f, r) {
 		return

@@ -11,45 +11,6 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Kind is the kind of a command. Kinds are part of the entry format.
-type Kind uint8
-
-// The commands of a data shard, and those of the catalogue.
-const (
-	KindPublish   Kind = 1
-	KindConfigure Kind = 2
-	KindDrop      Kind = 3
-	KindClock     Kind = 4
-	KindRefused   Kind = 5
-	KindLimits    Kind = 6
-	KindProducer  Kind = 7
-	KindLookup    Kind = 8
-	KindSkip      Kind = 9
-	KindTrim      Kind = 10
-	KindGroup     Kind = 11
-	KindAssign    Kind = 12 // also in the catalogue
-	KindSettled   Kind = 13 // also in the catalogue
-
-	KindForm    Kind = 16
-	KindEnter   Kind = 17
-	KindCreate  Kind = 18
-	KindPut     Kind = 19
-	KindDelete  Kind = 20
-	KindStart   Kind = 21
-	KindConfirm Kind = 22
-	KindReplace Kind = 23
-	KindLevel   Kind = 24
-	KindLayout  Kind = 25
-	KindPlace   Kind = 26
-	KindMoved   Kind = 27
-
-	KindRecovered Kind = 28
-)
-
-// repeatsStamp reports whether commands of this kind reuse the timestamp of the previous command.
-// That is true of all shard commands except Publish.
-func (k Kind) repeatsStamp() bool { return k > KindPublish && k < KindForm }
-
 // entryVersion is the newest version of the entry format. oldestEntryVersion is the oldest version
 // that can still be read; that version has the same layout, but fewer kinds of commands. Entries
 // with a version outside this range are refused.

@@ -146,6 +146,13 @@ func newGroupTable() groupTable {
 // size estimates the memory of a group without its offsets.
 func (g *consumerGroup) size() int { return 512 + len(g.Data) }
 
+func (b *Broker) changeGroup(e *Entry, c *Command, r *Result) {
+	var f GroupChange
+	if c.read(&f, r) {
+		r.Code = b.groups.change(&f, e.Term, b.elapsed)
+	}
+}
+
 // change applies a Group command. term is the raft term of the entry that contains the command, and
 // now is the shard's elapsed time.
 func (t *groupTable) change(c *GroupChange, term, now uint64) Code {

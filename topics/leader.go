@@ -499,6 +499,10 @@ func (l *Leader) take(f *forming, s *inbound) bool {
 //
 // Settings are written only on demand, so a topic without publishes costs its shards nothing.
 func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
+	if kindTable[r.Kind].verbatim {
+		f.command(r.Kind, from, r.Sequence, 0, r.Body)
+		return
+	}
 	refuse := func(c Code, s Stream) {
 		f.command(KindRefused, from, r.Sequence, r.Lamport, encode(&refused{c, s.UID, s.Partition}))
 	}
@@ -513,9 +517,6 @@ func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
 			f.command(KindDrop, from, r.Sequence, 0, r.Body)
 			return
 		}
-	case KindTrim, KindGroup, KindAssign, KindSettled: // not checked here, because Apply checks their bodies
-		f.command(r.Kind, from, r.Sequence, 0, r.Body)
-		return
 	case KindConfigure:
 		var c configureRequest
 		err = decode(r.Body, &c)

@@ -30,13 +30,6 @@ var levels = [...]Formats{
 // Kafka applies them. docs/internals/formats/levels.md lists the differences.
 const KafkaLevel Level = 5
 
-// kindLevels has the level that introduced a kind of command, if that is not level 1.
-var kindLevels = [256]Level{
-	KindLevel:  2,
-	KindLayout: LayoutLevel, KindPlace: LayoutLevel, KindMoved: LayoutLevel, KindAssign: LayoutLevel, KindSettled: LayoutLevel,
-	KindRecovered: LayoutLevel,
-}
-
 // HighestLevel returns the highest level that this program supports.
 func HighestLevel() Level { return Level(len(levels) - 1) }
 
@@ -52,9 +45,6 @@ func EntryLevel(data []byte) Level {
 	}
 	return Level(max(1, slices.IndexFunc(levels[:], func(f Formats) bool { return f.Entry == data[0] })))
 }
-
-// Level returns the lowest level at which commands of this kind exist.
-func (k Kind) Level() Level { return max(1, kindLevels[k]) }
 
 // Level returns the highest level of the applied entries. That of the catalogue is the cluster's.
 func (m *machine) Level() Level { return m.level }
@@ -76,7 +66,7 @@ func (r *Raise) fields(x *coder) {
 	repeated(x, &r.Without, maxNodes, func(name *string, x *coder) { x.str(name, maxNodeNameBytes) })
 }
 
-func (c *Catalogue) raised(cmd *Command, r *Result) {
+func (c *Catalogue) raised(_ *Entry, cmd *Command, r *Result) {
 	if cmd.read(new(Raise), r) {
 		r.Offset = uint64(c.level)
 	}

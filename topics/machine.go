@@ -187,10 +187,8 @@ func (m *machine) command(e *Entry, level Level, c *Command, s state) {
 		r.Code = Disorder
 	case c.Kind.Level() > level: // the result of a program that does not know the kind
 		r.Code = Malformed
-	case c.Kind == KindAssign:
-		m.assigned.assign(c, r)
-	case c.Kind == KindSettled:
-		m.assigned.settle(c, r)
+	case kindTable[c.Kind].any != nil:
+		kindTable[c.Kind].any(m, e, c, r)
 	default:
 		s.execute(e, c, r)
 	}
@@ -200,6 +198,9 @@ func (m *machine) command(e *Entry, level Level, c *Command, s state) {
 		m.outcomes = append(m.outcomes, Outcome{Session: c.Session, Result: *r})
 	}
 }
+
+func (m *machine) assign(_ *Entry, c *Command, r *Result) { m.assigned.assign(c, r) }
+func (m *machine) settle(_ *Entry, c *Command, r *Result) { m.assigned.settle(c, r) }
 
 func (m *machine) clock(e *Entry, c *Command, r *Result) {
 	var f clock

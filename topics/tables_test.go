@@ -20,3 +20,12 @@ func TestEachKindOfRecordHasOneTable(t *testing.T) {
 		}
 	}
 }
+
+// A new stamp for a command without messages would push a shard's timestamps ahead of the clock.
+func TestOnlyPublishGetsANewStampInAShard(t *testing.T) {
+	for k, rules := range kindTable {
+		if inShard := rules.shard != nil || rules.any != nil; inShard && rules.repeatsStamp == (Kind(k) == KindPublish) {
+			t.Errorf("kind %d: repeatsStamp is %v", k, rules.repeatsStamp)
+		}
+	}
+}

@@ -51,7 +51,7 @@ func NewTrim(c Cut) Request { return Request{Kind: KindTrim, Body: encode(&trim{
 
 // trim advances the first offsets of partitions. A first offset never decreases and never exceeds
 // the next offset.
-func (b *Broker) trim(c *Command, r *Result) {
+func (b *Broker) trim(_ *Entry, c *Command, r *Result) {
 	var f trim
 	if !c.read(&f, r) {
 		return
