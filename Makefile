@@ -126,6 +126,10 @@ e2e: ## real processes, killed and stopped, a line per run: RUNS=20, SEED=4711 f
 kill: ## nodes and the controller killed at random: SECONDS=60, SEED=4711
 	WIBER_E2E_KILL_SECONDS=$(SECONDS) WIBER_E2E_SEED=$(SEED) $(GO) test -count=1 -v -timeout 180m -run '^TestProcessesAreKilledAtRandom$$' ./cmd/e2e
 
+.PHONY: scale
+scale: ## 1, 3, 5, 3 and 1 nodes at 5,000 messages a second: pauses, time to Ready, and kills with SEED=4711
+	WIBER_E2E_SEED=$(SEED) $(GO) test -tags long -count=1 -v -timeout 30m -run '^TestScale(UnderLoad|AddsAnEmptyNode|WithKills)$$' ./cmd/e2e
+
 .PHONY: replace
 replace: ## how long after a node's death its replacement is started, beyond the back-off
 	$(GO) test -run '^$$' -bench '^BenchmarkReplacement' -benchtime 12x -timeout 60m ./cmd/e2e
