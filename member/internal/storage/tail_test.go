@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"encoding/json"
 	"testing"
 	"time"
 
@@ -9,7 +10,6 @@ import (
 	"github.com/wiber/wiber/raftnode/wal"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/batch"
-	"go.etcd.io/raft/v3/raftpb"
 )
 
 // followedID is a shard whose leader, node 2, is played by the tests.
@@ -39,10 +39,15 @@ func (n *node) replicate(term, prev, commit uint64, data ...[]byte) {
 	n.t.Helper()
 	prevTerm, err := n.followedLog().Term(prev)
 	n.must(err)
-	m := &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: &term, Index: &prev, LogTerm: &prevTerm, Commit: &commit}
+	type fields = map[string]any // only raftnode may import the types of raft's messages
+	var entries []fields
 	for i, d := range data {
-		m.Entries = append(m.Entries, &raftpb.Entry{Term: &term, Index: new(prev + 1 + uint64(i)), Data: d})
+		entries = append(entries, fields{"term": term, "index": prev + 1 + uint64(i), "data": d})
 	}
+	text, err := json.Marshal(fields{"type": "MsgApp", "from": 2, "to": 1, "term": term, "index": prev, "logTerm": prevTerm, "commit": commit, "entries": entries})
+	n.must(err)
+	m := new(raftnode.RaftMessage)
+	n.must(json.Unmarshal(text, m))
 	n.must(n.host.Receive(followedID, m))
 	n.pump()
 }
