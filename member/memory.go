@@ -34,6 +34,7 @@ const sessionBytes = 16 << 10
 const leastQueue = 256 << 10
 
 // divideMemory divides total, which is spec.memory, into limits. A total of 0 selects the default.
+// Only link and window depend on the number of nodes; node.followPeers updates them when it changes.
 func divideMemory(total v1alpha1.Size, groups, nodes int) memory {
 	part := int64(cmp.Or(total, v1alpha1.DefaultMemory)) / 32
 	m := memory{

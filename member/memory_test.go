@@ -8,7 +8,7 @@ import (
 
 func TestLimitsFitIntoHalfOfTheMemory(t *testing.T) {
 	for _, total := range []v1alpha1.Size{v1alpha1.MinMemory, 300e6, v1alpha1.DefaultMemory, 64 << 30} {
-		for _, nodes := range []int{1, 3, 5} {
+		for _, nodes := range []int{1, 3, 5, v1alpha1.MaxNodes} {
 			for _, groups := range []int{2, 5, 17} {
 				m := divideMemory(total, groups, nodes)
 				if sum := m.sum(groups, nodes); sum > int64(total)/2 {

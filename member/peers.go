@@ -39,7 +39,9 @@ func (n *node) followPeers(e *Engine) {
 	peers := n.peers(l)
 	n.resolver.set(peers)
 	n.time.setNodes(l, e.clockVoters(l))
-	n.links.setPeers(peers, e.limits().link)
+	limits := e.limits()
+	n.links.setPeers(peers, limits.link)
+	e.groups.SetWindowBytes(limits.window)
 	if g := n.gossip.Load(); g != nil {
 		g.SetPeers(gossipPeers(peers))
 	}

@@ -85,6 +85,9 @@ func NewForwarder(session ForwardingSession, resendTicks, windowBytes, queueByte
 	}
 }
 
+// SetWindowBytes changes the limit of unanswered requests. Those that were sent stay in the window.
+func (f *Forwarder) SetWindowBytes(bytes int) { f.limits.windowBytes = bytes }
+
 // Submit queues a request. token is a value of the caller's choice, which comes back in the
 // request's Completion. The returned ticket identifies the request in a call of Withdraw. r.Body
 // must not be modified after the call.

@@ -188,6 +188,15 @@ func (s *Set) Tick(now time.Duration, draining bool) {
 	}
 }
 
+// SetWindowBytes replaces the limit Options.WindowBytes. It may be called from any goroutine.
+func (s *Set) SetWindowBytes(bytes int) {
+	for _, g := range s.senders {
+		g.mu.Lock()
+		g.forward.SetWindowBytes(bytes)
+		g.mu.Unlock()
+	}
+}
+
 // Host is the part of raftnode.Host that a Set uses.
 type Host interface {
 	Wake(raftnode.GroupID)
