@@ -315,6 +315,7 @@ func TestFirstViewIsSmall(t *testing.T) {
 			size += get(h, target, "Accept-Encoding", "gzip").Body.Len()
 		}
 	}
+	t.Logf("the first view has %d of %d bytes", size, limit)
 	if size > limit {
 		t.Errorf("the first view has %d bytes, more than %d: load later what it does not need (views/later.js)", size, limit)
 	}

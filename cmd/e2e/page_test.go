@@ -188,6 +188,7 @@ const everyNodeLeads = "[...document.querySelectorAll('.picture .card')].every((
 // leader. It returns the name and the pid of the killed node.
 func killLeader(t *testing.T, c *cluster, b *browser.Tab) (old string, pid int) {
 	b.Await("every node leads", everyNodeLeads)
+	b.Await("the catalogue has a leader", "document.querySelector('.groups tbody tr:first-child td a')")
 	old = browser.Ask[string](b, "document.querySelector('.groups tbody tr:first-child td a').textContent")
 	dead := slices.Index(c.names, old) + 1
 	if dead == 0 {

@@ -103,3 +103,5 @@ export const plural = (n, word) => count(n) + ' ' + word + (n === 1 ? '' : 's');
 
 // seenAs describes how nodes see another one: "n1, n2 see it as dead".
 export const seenAs = (by, state) => `${by.join(', ')} see${by.length === 1 ? 's' : ''} it as ${state}`;
+
+export const groupName = (id) => (id === 'catalogue' ? 'catalogue' : `shard ${id}`);

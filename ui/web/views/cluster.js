@@ -8,7 +8,6 @@ import { KafkaAddress } from './kafka.js';
 import { EventsPanel } from './events.js';
 import { Consoles, showMoment } from './consoles.js';
 import { AdminOnly } from './frame.js';
-import { Groups } from './groups.js';
 import { Later } from './later.js';
 import { Picture } from './picture.js';
 import { Progress } from './progress.js';
@@ -28,6 +27,6 @@ export function ClusterView({ fill }) {
     <h1 class="sr">Cluster ${name}</h1>
     ${!fill && html`<div class="strip"><${KafkaAddress} cluster=${cluster.value} /><${Progress} cluster=${cluster.value} /></div>`}
     ${fill ? [consoles] : oneColumn.value ? [consoles, events, picture] : [picture, events, consoles]}
-    ${!fill && html`<${Groups} nodes=${all} groups=${groups} detailed=${said.size > 0} /><${Later} view="clocks" nodes=${all} statuses=${said} />`}
+    ${!fill && html`<${Later} view="shards" quiet nodes=${all} groups=${groups} detailed=${said.size > 0} /><${Later} view="clocks" nodes=${all} statuses=${said} />`}
   </div>`;
 }

@@ -1,10 +1,8 @@
-// The raft groups with their leaders and the lag of their followers.
+// lazy: the raft groups with their leaders and the lag of their followers.
 import { html } from '../lib/html.js';
-import { count, serial } from '../lib/format.js';
+import { count, groupName, serial } from '../lib/format.js';
 import { to } from '../lib/router.js';
 import { explain } from './dialog.js';
-
-export const groupName = (id) => (id === 'catalogue' ? 'catalogue' : `shard ${id}`);
 
 export function Groups({ nodes, groups, detailed }) {
   const ids = nodes.map((n) => n.metadata.name);

@@ -10,6 +10,7 @@ const modules = {
   groups: () => import('./consumers.js').then((m) => m.GroupsView),
   group: () => import('./consumers.js').then((m) => m.GroupView),
   timeline: () => import('./timeline.js').then((m) => m.TimelineView),
+  shards: () => import('./groups.js').then((m) => m.Groups),
   clocks: () => import('./clocks.js').then((m) => m.Clocks),
   help: () => import('./help.js').then((m) => m.Help),
   operator: () => import('./operator.js').then((m) => m.OperatorView),
@@ -32,12 +33,13 @@ export async function load(name) {
   loaded.value = { ...loaded.value, [name]: { component } };
 }
 
-// Later shows a component, and loads it if necessary.
-export function Later({ view, ...rest }) {
+// Later shows a component, and loads it if necessary. With quiet, it shows nothing while loading.
+export function Later({ view, quiet, ...rest }) {
   const { component, error } = loaded.value[view] || {};
   useEffect(() => {
     if (!component) load(view).catch((error) => (loaded.value = { ...loaded.value, [view]: { error } }));
   }, [view]);
   if (component) return html`<${component} ...${rest} />`;
+  if (quiet && !error) return null;
   return html`<div class="view empty ${error ? '' : 'late'}" role="status"><h1>${error ? 'This view could not be loaded' : 'Loading…'}</h1>${error && html`<p>${error.message}. <button onClick=${() => location.reload()}>Reload the page</button></p>`}</div>`;
 }

@@ -1,13 +1,12 @@
 // lazy: a node with its state, actions and output.
 import { html, useEffect } from '../lib/html.js';
-import { age, bytes, clockTime, count, micros, since } from '../lib/format.js';
+import { age, bytes, clockTime, count, groupName, micros, since } from '../lib/format.js';
 import { isKnown, Phase, reason } from '../lib/phase.js';
 import { route, to } from '../lib/router.js';
 import { asOf, cluster, nodes, second } from '../data/objects.js';
 import { groupsOf, pollStatuses, statuses } from '../data/status.js';
 import { Actions, Refusal } from './actions.js';
 import { explain } from './dialog.js';
-import { groupName } from './groups.js';
 import { ManifestButton } from './manifest.js';
 import { NodeCharts } from './nodecharts.js';
 import { clockWords } from './picture.js';

@@ -1,12 +1,11 @@
 // A drawing of the cluster: nodes on a ring, and a line for each pair. It is drawn in pixels, so
 // that text keeps its size. Next to it are statistics of the cluster and a legend.
 import { html, useEffect, useLayoutEffect, useRef, useState } from '../lib/html.js';
-import { bytes, count, micros, rate } from '../lib/format.js';
+import { bytes, count, groupName, micros, rate } from '../lib/format.js';
 import { isKnown, look, words } from '../lib/phase.js';
 import { to } from '../lib/router.js';
 import { clusterName } from '../data/objects.js';
 import { follow, samples } from '../data/throughput.js';
-import { groupName } from './groups.js';
 
 const sizes = [[216, 108], [156, 96], [132, 72], [108, 66], [92, 50], [76, 50], [76, 40]]; // sizes of a card, largest first
 const gap = 16; // space between cards, in which links are visible

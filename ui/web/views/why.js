@@ -1,13 +1,12 @@
 // lazy: the controller's explanation of a cluster, a node or a shard.
 import { html } from '../lib/html.js';
-import { age, clockTime, count, dayTime, serial } from '../lib/format.js';
+import { age, clockTime, count, dayTime, groupName, serial } from '../lib/format.js';
 import { to } from '../lib/router.js';
 import { apiPath } from '../data/api.js';
 import { cluster, clusterName, nodes } from '../data/objects.js';
 import { usePolled } from '../data/polled.js';
 import { Conditions } from './conditions.js';
 import { Dialog } from './dialog.js';
-import { groupName } from './groups.js';
 import { Table } from './table.js';
 
 /** @import { Explanation, Failure, Node, ShardState, View } from '../data/types.js' */
