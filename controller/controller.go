@@ -81,7 +81,10 @@ func Run(ctx context.Context, o Options) error {
 		return err
 	}
 	defer o.Processes.Close()
-	page, err := ui.New(ui.Options{Dir: o.UIDir, ReadOnly: o.ReadOnly, IsLimited: func(r *http.Request) bool { return !access.ClientOf(r).IsAdmin() }})
+	page, err := ui.New(ui.Options{
+		Dir: o.UIDir, ReadOnly: o.ReadOnly, ScaleElsewhere: scaleElsewhere(o.File),
+		IsLimited: func(r *http.Request) bool { return !access.ClientOf(r).IsAdmin() },
+	})
 	if err != nil {
 		return err
 	}

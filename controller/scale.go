@@ -36,3 +36,15 @@ func (c *Controller) Scaled(name string, to v1alpha1.Scale) (*v1alpha1.Cluster, 
 	}
 	return cl, nil
 }
+
+// scaleElsewhere returns what the page shows instead of its buttons that add and remove nodes, or ""
+// if it should have them. The page starts no Pod, and a followed file would undo its change.
+func scaleElsewhere(f *File) string {
+	switch {
+	case f == nil:
+		return ""
+	case f.StatefulSet != nil:
+		return `The nodes follow the replicas of their StatefulSet. To add or remove nodes, use "kubectl scale".`
+	}
+	return "The controller follows a manifest file. To add or remove nodes, edit that file."
+}

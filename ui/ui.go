@@ -26,6 +26,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"html"
 	"io/fs"
 	"mime"
 	"net/http"
@@ -65,6 +66,9 @@ type Options struct {
 	// ReadOnly hides the controls that change something. Set it if the controller rejects all
 	// changes.
 	ReadOnly bool
+	// ScaleElsewhere, unless it is empty, is shown instead of the controls that add and remove nodes.
+	// It tells the user where to make such a change. Clients can read it without a password.
+	ScaleElsewhere string
 	// IsLimited reports whether the client of a request is not admin. The page for such a client
 	// does not show what the node processes print, or the controls that change clusters and topics.
 	// Default: no client is limited.
@@ -156,7 +160,7 @@ func read(tree fs.FS, o Options) (*site, error) {
 	}
 	s.version = hex.EncodeToString(all.Sum(nil))[:12]
 	delete(s.files, indexFile)
-	return s, s.makeIndex(index.data, o.ReadOnly)
+	return s, s.makeIndex(index.data, o)
 }
 
 func newFile(name string, data []byte) *file {
@@ -211,10 +215,10 @@ func compress(data []byte) []byte {
 	return b.Bytes()
 }
 
-// makeIndex replaces the placeholders in the page: the version, whether the page is read-only, the
+// makeIndex replaces the placeholders in the page: the version, which controls the page hides, the
 // import map, and the modules that the browser should preload. Modules that begin with the comment
 // "// lazy" are not preloaded; the browser loads them when they are needed.
-func (s *site) makeIndex(source []byte, readOnly bool) error {
+func (s *site) makeIndex(source []byte, o Options) error {
 	imports := map[string]string{}
 	for name, target := range bare {
 		if s.files[target] == nil {
@@ -233,7 +237,8 @@ func (s *site) makeIndex(source []byte, readOnly bool) error {
 	page := strings.NewReplacer(
 		"{{base}}", s.at(""),
 		"{{version}}", s.version,
-		"{{readOnly}}", strconv.FormatBool(readOnly),
+		"{{readOnly}}", strconv.FormatBool(o.ReadOnly),
+		"{{scaleElsewhere}}", html.EscapeString(o.ScaleElsewhere),
 		"{{importmap}}", string(importMap),
 		"{{preload}}\n", preload.String(),
 	).Replace(string(source))

@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"net/http"
@@ -94,6 +95,9 @@ func newFakeController(t testing.TB, n int) *fakeController {
 // addCluster adds a cluster with nodes n1, n2, …
 func (f *fakeController) addCluster(name string, n int) {
 	f.clusters = append(f.clusters, name)
+	if name != "demo" {
+		f.otherSpecs[name] = newFakeOperator(n).spec
+	}
 	for i := range n {
 		f.addNode(name, fmt.Sprintf("n%d", i+1), i, n)
 	}
@@ -156,13 +160,17 @@ func (f *fakeController) setReady(status, reason string) {
 
 func (f *fakeController) cluster(name string) object {
 	ready := object{"type": "Ready", "status": f.ready[0], "reason": f.ready[1], "observedGeneration": f.generation}
+	spec, own := f.otherSpecs[name]
+	if !own {
+		spec = f.spec
+	}
 	return object{
-		"apiVersion": v1alpha1.APIVersion, "kind": v1alpha1.KindCluster, "spec": f.spec,
+		"apiVersion": v1alpha1.APIVersion, "kind": v1alpha1.KindCluster, "spec": spec,
 		"metadata": object{
 			"name": name, "generation": f.generation, "resourceVersion": fmt.Sprint(f.generation), "creationTimestamp": f.made,
 			"annotations": object{v1alpha1.AnnotationRestartedAt: f.start},
 		},
-		"status": object{"observedGeneration": f.generation, "conditions": append([]object{ready}, f.conditions...), "rollout": f.rollout},
+		"status": object{"observedGeneration": f.generation, "conditions": append([]object{ready}, f.conditions...), "rollout": f.rollout, "scaling": object{"voters": f.voters}},
 	}
 }
 
@@ -305,6 +313,7 @@ func (f *fakeController) routes(page http.Handler) http.Handler {
 	f.routeTopics(mux)
 	f.routeGroups(mux)
 	f.routeOperator(mux)
+	mux.HandleFunc("POST /apis/wiber.dev/v1alpha1/clusters/{name}/scale", f.scale)
 	mux.HandleFunc("POST /cluster/node/{id}/{what}", func(w http.ResponseWriter, r *http.Request) {
 		f.mu.Lock()
 		f.asked = append(f.asked, r.URL.RequestURI())
@@ -411,14 +420,11 @@ func (f *fakeController) serve(w http.ResponseWriter, r *http.Request, kind stri
 	}
 	f.sockets[s] = kind
 	f.mu.Unlock()
-	for {
-		if _, err := reader.Discard(1); err != nil { // discard the input: the page sends nothing but a close frame
-			break
-		}
-	}
+	_, _ = reader.Discard(1) // the page sends nothing but a close frame
 	f.mu.Lock()
 	delete(f.sockets, s)
 	f.mu.Unlock()
+	_, _ = io.Copy(io.Discard, reader)
 }
 
 // socket is the server's side of a WebSocket. It can only send text frames.

@@ -20,16 +20,22 @@ const markup = "<b>x</b>"
 // guards it.
 type fakeOperator struct {
 	spec       v1alpha1.ClusterSpec
+	otherSpecs map[string]v1alpha1.ClusterSpec // by name, for the clusters that do not have spec
 	generation int64
 	rollout    v1alpha1.RolloutStatus
 	conditions []object // all but Ready
+	voters     int      // 0 if all nodes of the spec vote, and no others
+	unsafe     string   // the reason for refusing any change of the nodes, or empty
 }
 
 func newFakeOperator(nodes int) fakeOperator {
 	c := v1alpha1.NewCluster()
 	c.Spec.Replicas, c.Spec.DataRoot = nodes, "/data"
 	c.Default()
-	return fakeOperator{spec: c.Spec, generation: 1, rollout: v1alpha1.RolloutStatus{Revision: 2, Phase: v1alpha1.RolloutComplete, Updated: nodes, Total: nodes}}
+	return fakeOperator{
+		spec: c.Spec, otherSpecs: map[string]v1alpha1.ClusterSpec{}, generation: 1,
+		rollout: v1alpha1.RolloutStatus{Revision: 2, Phase: v1alpha1.RolloutComplete, Updated: nodes, Total: nodes},
+	}
 }
 
 // update changes the clusters, and sends them to the pages that are watching.
@@ -75,21 +81,26 @@ func (f *fakeController) routeOperator(mux *http.ServeMux) {
 	mux.HandleFunc("POST /cluster/rollout/{action}", f.controlRollout)
 	mux.HandleFunc("PUT "+api+"clusters/{name}", f.putCluster)
 	mux.HandleFunc("POST "+api+"plan", func(w http.ResponseWriter, r *http.Request) {
-		c := decodeCluster(w, r)
-		if c == nil {
-			return
+		if c := decodeCluster(w, r); c != nil {
+			f.answerPlan(w, c)
 		}
-		plan := v1alpha1.ObjectPlan{
-			Result: "configured", Tolerance: &v1alpha1.Tolerance{Before: 1, After: 1}, Warnings: []string{markup},
-			Actions: []v1alpha1.PlannedAction{{Action: v1alpha1.ActionRestart, Node: "n1", Reason: "new settings"}},
-		}
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		for _, change := range manifests.Changes(f.spec, c.Spec) {
-			plan.Changes = append(plan.Changes, v1alpha1.FieldChange{Field: "spec." + change.Field, Old: change.Old, New: change.New})
-		}
-		answerJSON(w, v1alpha1.Plan{Objects: []v1alpha1.ObjectPlan{plan}})
 	})
+}
+
+func (f *fakeController) answerPlan(w http.ResponseWriter, c *v1alpha1.Cluster) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	plan := v1alpha1.ObjectPlan{Result: "configured", Tolerance: &v1alpha1.Tolerance{Before: 1, After: 1}, Warnings: []string{markup}}
+	plan.Moves, plan.BytesToCopy = moves(f.spec, c.Spec)
+	if plan.Moves == nil {
+		plan.Actions = []v1alpha1.PlannedAction{{Action: v1alpha1.ActionRestart, Node: "n1", Reason: "new settings"}}
+	} else if f.unsafe != "" {
+		plan = v1alpha1.ObjectPlan{Result: "refused", Blocked: []string{f.unsafe}}
+	}
+	for _, change := range manifests.Changes(f.spec, c.Spec) {
+		plan.Changes = append(plan.Changes, v1alpha1.FieldChange{Field: "spec." + change.Field, Old: change.Old, New: change.New})
+	}
+	answerJSON(w, v1alpha1.Plan{Objects: []v1alpha1.ObjectPlan{plan}})
 }
 
 func explanation(kind, name string) v1alpha1.Explanation {

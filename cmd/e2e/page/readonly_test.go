@@ -15,7 +15,7 @@ import (
 // acting is an expression for the names of the controls that change something.
 const acting = `[...document.querySelectorAll('main button, main textarea')]
 	.map((e) => e.matches('textarea') ? 'textarea' : e.getAttribute('aria-label') || e.textContent)
-	.filter((s) => /^(Kill|Hold|Re?start|Stop|Start|Publish|New topic|Delete|Settings|Reset|Restore|Undo|Plan|textarea)/.test(s)).join()`
+	.filter((s) => /^(Kill|Hold|Re?start|Stop|Start|Publish|New topic|Delete|Settings|Reset|Restore|Undo|Plan|Add|Remove|textarea)/.test(s)).join()`
 
 // The page of a read-only controller has all the usual views, but no controls that change anything.
 // For comparison, the test also checks that the page of a normal controller has such controls.

@@ -2,7 +2,8 @@
 // server's message.
 import { learnDate } from '../lib/format.js';
 
-const isSet = (name) => document.querySelector(`meta[name=wiber-${name}]`).content === 'true';
+const setting = (name) => document.querySelector(`meta[name=wiber-${name}]`).content;
+const isSet = (name) => setting(name) === 'true';
 
 // limited: the user is not admin, and may only read and publish as spec.access allows.
 export const limited = isSet('limited');
@@ -10,6 +11,10 @@ export const limited = isSet('limited');
 export const mayPublish = !isSet('read-only');
 // readOnly: the user cannot change clusters, nodes or topics.
 export const readOnly = limited || !mayPublish;
+// scaleElsewhere says where to add and remove nodes, if the page is not the place for it.
+export const scaleElsewhere = setting('scale-elsewhere');
+// mayScale: the user can add and remove nodes.
+export const mayScale = !readOnly && !scaleElsewhere;
 
 export class ApiError extends Error {
   constructor(status, code, message, retryAfter, causes) {

@@ -18,7 +18,7 @@ import { apiPath, getText, objectPath, post, put, send, yamlType } from './api.j
  */
 
 const serverFields = /^ {2}(uid|generation|resourceVersion|creationTimestamp): .*\n/gm;
-const rolloutAnnotations = /^ {4}wiber\.dev\/(restarted-at|paused|rolled-back): .*\n/gm;
+const serverAnnotations = /^ {4}wiber\.dev\/(restarted-at|paused|rolled-back|layout): .*\n/gm;
 
 /**
  * Splits the YAML that the controller has written for a cluster.
@@ -29,7 +29,7 @@ function versionOf(yaml) {
   const block = (/** @type {string} */ name) => new RegExp(`^${name}:.*\\n(?:(?: .*)?\\n)*`, 'm');
   const metadata = block('metadata').exec(yaml)?.[0] ?? '';
   const field = (/** @type {string} */ name) => new RegExp(`^ {2}${name}: "?([^"\\n]*)`, 'm').exec(metadata)?.[1];
-  const own = metadata.replace(serverFields, '').replace(rolloutAnnotations, '').replace(/^ {2}annotations:\n(?! {4})/m, '');
+  const own = metadata.replace(serverFields, '').replace(serverAnnotations, '').replace(/^ {2}annotations:\n(?! {4})/m, '');
   return {
     text: yaml.replace(metadata, () => own).replace(block('status'), ''),
     identity: { uid: field('uid'), resourceVersion: field('resourceVersion'), generation: Number(field('generation')) },

@@ -1,6 +1,7 @@
 // The clusters and nodes of the controller, from a watch.
 import { computed, effect, signal } from '../lib/html.js';
 import { now, freezeAt } from '../lib/format.js';
+import { isReady, membership } from '../lib/phase.js';
 import { path, post } from './api.js';
 import { watch } from './watch.js';
 import { route } from '../lib/router.js';
@@ -54,6 +55,17 @@ export const clusterName = computed(() => (clusters.value.length > 1 ? cluster.v
 export const nodes = computed(() => {
   const name = cluster.value?.metadata.name;
   return [...nodeWatch.items.value.values()].filter((n) => n.metadata.namespace === name).sort(byName);
+});
+
+// quorum has the number of nodes that vote, how many of them are a majority, and the names of those
+// that are up. A joining node has no vote yet. A leaving one votes although it may not be ready.
+export const quorum = computed(() => {
+  const c = cluster.value;
+  const voters = c?.status?.scaling?.voters || c?.spec.nodes?.length || 0;
+  const staying = nodes.value.filter((n) => !/^(joining|leaving)$/.test(membership(n)));
+  // A node is still listed as leaving between its removal and its exit.
+  const leaving = nodes.value.filter((n) => membership(n) === 'leaving' && n.status.phase === 'Running').slice(0, Math.max(0, voters - staying.length));
+  return { voters, majority: Math.floor(voters / 2) + 1, up: [...staying.filter(isReady), ...leaving].map((n) => n.metadata.name) };
 });
 
 // second changes each second while the page is visible. Views read it so that their ages and

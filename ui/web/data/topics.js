@@ -3,8 +3,8 @@
 import { effect, signal } from '../lib/html.js';
 import { get, objectPath, path, put, remove } from './api.js';
 import { Link, visible } from './link.js';
-import { cluster, clusterName, condition, loaded, nodes } from './objects.js';
-import { isReady, servesReads } from '../lib/phase.js';
+import { cluster, clusterName, condition, loaded, nodes, quorum } from './objects.js';
+import { servesReads } from '../lib/phase.js';
 
 const every = 1000; // while the page is visible
 const everyHidden = 5000;
@@ -69,8 +69,8 @@ export function lacks(partitions, error) {
   if (all.length > 0 && !all.some((n) => n.status?.pid)) return 'No node is running';
   const led = partitions ? partitions.every((p) => p.leader) : condition(cluster.value, 'QuorumAvailable')?.status !== 'False';
   if (led && error?.code !== 'NO_QUORUM') return '';
-  const ready = all.filter(isReady).length;
-  return ready > all.length / 2 ? 'No leader is available' : `No majority of the nodes is ready (${ready} of ${all.length})`;
+  const { up, voters, majority } = quorum.value;
+  return up.length >= majority ? 'No leader is available' : `No majority of the nodes is ready (${up.length} of ${voters})`;
 }
 
 function take(all) {

@@ -6,12 +6,13 @@
  * @typedef {{type: string, status: string, reason: string, message: string, observedGeneration?: number, lastTransitionTime?: string}} Condition
  * @typedef {{port: number, peerPort: number, httpPort: number, kafkaPort: number}} Ports
  * @typedef {Ports & {id: string, host: string, kafkaAdvertise?: string, stopped?: boolean}} NodeSpec
- * @typedef {{phase?: string, reason?: string, pid?: number, version?: string, program?: string, revision?: number, outdated?: boolean, leaderOf?: string[], ports?: Ports, conditions?: Condition[]}} NodeStatus
+ * @typedef {{state: 'joining' | 'leaving' | 'unlisted', percent?: number, waiting?: string}} Membership
+ * @typedef {{phase?: string, reason?: string, pid?: number, version?: string, program?: string, revision?: number, outdated?: boolean, leaderOf?: string[], ports?: Ports, membership?: Membership, conditions?: Condition[]}} NodeStatus
  * @typedef {{metadata: Metadata, spec: NodeSpec, status?: NodeStatus}} Node
  * @typedef {{revision: number, phase: string, updated: number, total: number, node?: string, paused?: boolean, message?: string}} RolloutStatus
  * @typedef {{revision: number, creationTimestamp: string, cause: string, version?: string}} Revision
  * @typedef {{observedGeneration?: number, conditions?: Condition[], rollout?: RolloutStatus}} ClusterStatus
- * @typedef {{metadata: Metadata, spec: {nodes?: NodeSpec[], shards: number}, status?: ClusterStatus}} Cluster
+ * @typedef {{metadata: Metadata, spec: {nodes?: NodeSpec[], nodeTemplate?: object, shards: number, replicationFactor?: number, dataRoot: string}, status?: ClusterStatus}} Cluster
  * @typedef {{cpu?: number, memoryBytes?: number, messagesPerSecond?: number, publishMicros?: {p99: number}}} Load
  */
 
@@ -27,6 +28,8 @@
  * @property {string} result
  * @property {{field: string, old?: string, new?: string}[]} [changes]
  * @property {{action: string, node: string, reason: string, host?: string}[]} [actions]
+ * @property {{action: 'join' | 'leave', node: string, shards: number, bytes?: number}[]} [moves]
+ * @property {number} [bytesToCopy]
  * @property {{before: number, during: number, after: number}} [tolerance]
  * @property {{before: number, after: number}} [featureLevel]
  * @property {{topic: string, messages: number, bytes: number, stored: number}[]} [removals]

@@ -20,6 +20,7 @@ export function look(node) {
   if (isHeld(node)) return ['■', 'bad'];
   if (isHalted(node)) return looks.CrashLoopBackOff;
   if (isHung(node)) return ['▲', 'bad'];
+  if (isMoving(node)) return [membership(node) === 'joining' ? '+' : '−', 'busy'];
   if (isUnready(node)) return ['▲', 'busy'];
   return looks[node.status?.phase || 'Pending'] || ['?', 'off'];
 }
@@ -41,6 +42,12 @@ const ready = (node) => node.status?.conditions?.find((c) => c.type === 'Ready')
  */
 const isHung = (node) => ready(node)?.reason === 'Hung';
 
+// membership is 'joining', 'leaving' or 'unlisted', and undefined for a member of the cluster.
+export const membership = (node) => node.status?.membership?.state;
+
+// isMoving: it is joining or leaving, and its process is working on that.
+const isMoving = (node) => /^(joining|leaving)$/.test(membership(node)) && /^(Starting|Running|Draining)$/.test(node.status.phase);
+
 // isReady: it serves requests.
 export const isReady = (node) => node.status?.phase === 'Running' && !isUnready(node);
 
@@ -59,13 +66,21 @@ export function words(node) {
   if (phase === 'CrashLoopBackOff') return nextStart ? `Down, next start in ${until(Date.parse(nextStart))}` : 'Down, waiting';
   if (isHalted(node)) return 'Down';
   if (isHung(node)) return 'Hung';
+  if (isMoving(node)) return membership(node) === 'joining' ? `Joining ${node.status.membership.percent ?? 0}%` : 'Leaving';
   if (isUnready(node)) return 'Not ready';
   if (isHeld(node)) return nextStart ? `Held down for ${until(Date.parse(nextStart))}` : 'Held down';
   return phase;
 }
 
-// reason returns the server's reason if the phase is not sufficient.
+// reason returns what words leaves out: the server's reason, and for a node that is not a member,
+// its state and what it waits for.
 export function reason(node) {
+  const { state, waiting } = node.status?.membership || {};
+  if (isMoving(node) && !isHung(node)) return waiting || '';
+  return [state === 'unlisted' ? 'the manifest and the cluster disagree about this node' : state, cause(node), waiting].filter(Boolean).join('; ');
+}
+
+function cause(node) {
   const { phase, reason } = node.status || {};
   if (isUnready(node) || isHung(node)) return ready(node).message || ready(node).reason;
   return reason && phase !== 'Running' && !isHeld(node) ? reason : '';

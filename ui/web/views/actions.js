@@ -1,10 +1,10 @@
 // Actions on nodes. The server decides; if it rejects an action, its reason is shown, with a way to
 // force the action if there is one.
 import { effect, html, signal } from '../lib/html.js';
-import { act, clusterName, live, nodes, startAll, stopAll } from '../data/objects.js';
-import { isHalted, isHeld, isReady } from '../lib/phase.js';
-import { readOnly } from '../data/api.js';
-import { confirm } from './dialog.js';
+import { act, cluster, clusterName, live, quorum, startAll, stopAll } from '../data/objects.js';
+import { isHalted, isHeld } from '../lib/phase.js';
+import { mayScale, readOnly } from '../data/api.js';
+import { changeNodes, confirm } from './dialog.js';
 
 export const notNow = 'Unavailable while the controller does not respond'; // why a button is disabled
 
@@ -26,10 +26,12 @@ function set(map, id, value) {
 
 // costsQuorum: without this node, fewer than a majority would be running.
 function costsQuorum(id) {
-  const all = nodes.peek();
-  const up = all.filter(isReady);
-  return up.some((n) => n.metadata.name === id) && up.length - 1 < Math.floor(all.length / 2) + 1 && up.length >= Math.floor(all.length / 2) + 1;
+  const { up, majority } = quorum.peek();
+  return up.includes(id) && up.length === majority;
 }
+
+// isListed: the spec has this node. Other nodes cannot be stopped or removed, because both change the spec.
+const isListed = (id) => !!cluster.value.spec.nodes?.some((n) => n.id === id);
 
 const doing = { kill: 'Killing…', hold: 'Killing…', restart: 'Restarting…', stop: 'Stopping…', start: 'Starting…' };
 
@@ -37,7 +39,7 @@ const doing = { kill: 'Killing…', hold: 'Killing…', restart: 'Restarting…'
 export async function perform(id, what, query = {}) {
   if (running.peek().has(id)) return;
   if ((what === 'kill' || what === 'hold' || what === 'stop') && costsQuorum(id)) {
-    const all = nodes.peek().length;
+    const all = quorum.peek().voters;
     const sure = await confirm({
       title: `Take ${id} down?`,
       text: all === 1
@@ -92,7 +94,7 @@ export function Actions({ node, all = false }) {
     ${first && (down ? button('start', 'Start', phase === 'Restarting' || phase === 'CrashLoopBackOff' ? 'Start the node now, without waiting' : 'Start the node') : button('kill', 'Kill', 'Send SIGKILL to simulate a crash; the controller restarts the node', 'danger'))}
     ${!down && !elsewhere && all && button('hold', 'Hold down', 'Kill the node and keep it down until you start it', 'danger')}
     ${!down && button('restart', 'Restart', 'Drain, stop and start the node, if the cluster keeps its quorum')}
-    ${all && !(down && node.spec?.stopped) && button('stop', 'Stop', 'Drain and stop the node until you start it')}
+    ${all && isListed(id) && !(down && node.spec?.stopped) && button('stop', 'Stop', 'Drain and stop the node until you start it')}
   </span>`;
 }
 
@@ -102,6 +104,19 @@ export function AllActions({ nodes }) {
   if (readOnly) return null;
   const button = (what, text) => html`<button class="small" disabled=${!live.value} onClick=${() => performAll(what)}>${text}</button>`;
   return html`${nodes.some((n) => n.spec?.stopped || isHeld(n) || isHalted(n)) && button('start', 'Start all')}${nodes.some((n) => n.status?.pid) && button('stop', 'Stop all')}`;
+}
+
+/**
+ * Shows the button that adds a node, or the one that removes a node.
+ * @param {object} props
+ * @param {boolean} [props.remove]
+ * @param {string} [props.name] the node to remove; without it, the dialog asks
+ * @param {string} [props.text]
+ */
+export function ScaleButton({ remove = false, name, text }) {
+  if (!mayScale || (remove && cluster.value.spec.nodes?.length === 1) || (name && !isListed(name))) return null;
+  const word = remove ? 'Remove' : 'Add';
+  return html`<button class="small" disabled=${!live.value} title=${live.value ? undefined : notNow} aria-label="${word} ${name ?? 'a node'}…" onClick=${() => changeNodes(remove, name)}>${text ?? `${word}…`}</button>`;
 }
 
 // Refusal shows why the last action was rejected.

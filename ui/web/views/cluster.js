@@ -2,7 +2,7 @@
 import { html, useEffect } from '../lib/html.js';
 import { oneColumn } from '../lib/media.js';
 import { limited } from '../data/api.js';
-import { cluster, nodes, second } from '../data/objects.js';
+import { cluster, condition, nodes, second } from '../data/objects.js';
 import { groupsOf, pollStatuses, statuses } from '../data/status.js';
 import { KafkaAddress } from './kafka.js';
 import { EventsPanel } from './events.js';
@@ -26,6 +26,7 @@ export function ClusterView({ fill }) {
   return html`<div class=${fill ? 'view cluster fill' : 'view cluster'}>
     <h1 class="sr">Cluster ${name}</h1>
     ${!fill && html`<div class="strip"><${KafkaAddress} cluster=${cluster.value} /><${Progress} cluster=${cluster.value} /></div>`}
+    ${!fill && condition(cluster.value, 'Scaling') && html`<${Later} view="scaling" quiet />`}
     ${fill ? [consoles] : oneColumn.value ? [consoles, events, picture] : [picture, events, consoles]}
     ${!fill && html`<${Later} view="shards" quiet nodes=${all} groups=${groups} detailed=${said.size > 0} /><${Later} view="clocks" nodes=${all} statuses=${said} />`}
   </div>`;

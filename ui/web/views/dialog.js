@@ -17,7 +17,8 @@ const helping = signal(false);
 export const help = () => load('help').then(() => (helping.value = true));
 
 const explaining = signal(null); // {kind, name}
-addEventListener('hashchange', () => (explaining.value = null)); // an explanation has links
+const changing = signal(null); // {remove, name}
+addEventListener('hashchange', () => (explaining.value = changing.value = null)); // both have links
 
 /**
  * Opens the explanation of a node or a shard.
@@ -25,6 +26,13 @@ addEventListener('hashchange', () => (explaining.value = null)); // an explanati
  * @param {string} name
  */
 export const explain = (kind, name) => load('why').then(() => (explaining.value = { kind, name }));
+
+/**
+ * Opens the dialog that adds or removes a node.
+ * @param {boolean} remove
+ * @param {string} [name]
+ */
+export const changeNodes = (remove, name) => load('nodeforms').then(() => (changing.value = { remove, name }));
 
 // Dialog is open while it is rendered.
 export function Dialog({ label, onClose, children }) {
@@ -54,5 +62,6 @@ function Question({ q }) {
 
 export function Dialogs() {
   return html`${question.value && html`<${Question} q=${question.value} />`}${helping.value && html`<${Later} view="help" close=${() => (helping.value = false)} />`}
-    ${explaining.value && html`<${Later} view="why" ...${explaining.value} close=${() => (explaining.value = null)} />`}`;
+    ${explaining.value && html`<${Later} view="why" ...${explaining.value} close=${() => (explaining.value = null)} />`}
+    ${changing.value && html`<${Later} view="nodeforms" ...${changing.value} close=${() => (changing.value = null)} />`}`;
 }

@@ -84,6 +84,7 @@ function Health() {
   else if (up === 0 && all.every((n) => /^(Pending|Starting)$/.test(n.status?.phase ?? 'Pending'))) word = 'Starting';
   else if (why === 'NoQuorum' || condition(c, 'QuorumAvailable')?.status === 'False') [sign, tone, word] = ['▲', 'bad', 'No quorum'];
   else if (why === 'Updating') word = why; // nodes are restarted one by one for new settings
+  else if (condition(c, 'Scaling')?.status === 'True') word = 'Scaling';
   const past = asOf.value !== null;
   return html`<span class="health">
     ${clusters.value.length > 1

@@ -16,6 +16,8 @@ const modules = {
   operator: () => import('./operator.js').then((m) => m.OperatorView),
   manifest: () => import('./editor.js').then((m) => m.ManifestView),
   why: () => import('./why.js').then((m) => m.WhyDialog),
+  scaling: () => import('./scaling.js').then((m) => m.Scaling),
+  nodeforms: () => import('./nodeforms.js').then((m) => m.NodeDialog),
 };
 const loaded = signal({}); // name -> {component} or {error}
 

@@ -4,8 +4,9 @@ import { age, bytes, clockTime, count, groupName, micros, since } from '../lib/f
 import { isKnown, Phase, reason } from '../lib/phase.js';
 import { route, to } from '../lib/router.js';
 import { asOf, cluster, nodes, second } from '../data/objects.js';
+import { events } from '../data/events.js';
 import { groupsOf, pollStatuses, statuses } from '../data/status.js';
-import { Actions, Refusal } from './actions.js';
+import { Actions, Refusal, ScaleButton } from './actions.js';
 import { explain } from './dialog.js';
 import { ManifestButton } from './manifest.js';
 import { NodeCharts } from './nodecharts.js';
@@ -21,7 +22,9 @@ export function NodeView({ name: id }) {
   second.value;
   const node = nodes.value.find((n) => n.metadata.name === id);
   if (!node) {
-    return html`<div class="view empty"><h1>Node ${id} not found</h1>
+    const removed = events.value.findLast((e) => e.reason === 'NodeRemoved' && e.object === id);
+    return html`<div class="view empty"><h1>Node ${id} ${removed ? 'was removed' : 'not found'}</h1>
+      ${removed && html`<p>${clockTime(removed.at)}: ${removed.message}</p>`}
       <p>The cluster ${cluster.value.metadata.name} has ${nodes.value.map((n, i) => html`${i ? ', ' : ''}<a href=${to('node', n.metadata.name)}>${n.metadata.name}</a>`)}.</p></div>`;
   }
   const at = Date.parse(route.value.query.get('at') || '');
@@ -30,7 +33,7 @@ export function NodeView({ name: id }) {
     <header class="nodehead">
       <h1>${id}</h1>
       <span role="status"><${Phase} node=${node} />${asOf.value !== null && html`<span class="hint num">as of ${clockTime(asOf.value)}</span>`}</span>
-      <span class="actions"><${Actions} node=${node} all /><button class="small" onClick=${() => explain('nodes', id)}>Why?</button><${ManifestButton} kind="nodes" name=${id} /></span>
+      <span class="actions"><${Actions} node=${node} all /><${ScaleButton} remove name=${id} /><button class="small" onClick=${() => explain('nodes', id)}>Why?</button><${ManifestButton} kind="nodes" name=${id} /></span>
     </header>
     <${Refusal} id=${id} />
     <${Ports} node=${node} />

@@ -1,13 +1,16 @@
 // lazy: what the controller should achieve, what it has achieved, and what it is doing about the rest.
 import { html } from '../lib/html.js';
 import { to } from '../lib/router.js';
-import { isReady, Phase, reason } from '../lib/phase.js';
+import { isReady, membership, Phase, reason } from '../lib/phase.js';
+import { readOnly, scaleElsewhere } from '../data/api.js';
 import { cluster, condition, nodes, second } from '../data/objects.js';
 import { useRevisions } from '../data/rollout.js';
+import { ScaleButton } from './actions.js';
 import { ConditionSign, Conditions } from './conditions.js';
 import { explain } from './dialog.js';
 import { OperatorHead } from './operatorhead.js';
 import { Revisions, Rollout } from './rollout.js';
+import { Scaling } from './scaling.js';
 import { Table } from './table.js';
 import { revisionOf, versionOf, wantedOf } from './wanted.js';
 import { Why } from './why.js';
@@ -23,8 +26,9 @@ export function OperatorView() {
   const all = nodes.value;
   const history = useRevisions();
   return html`<div class="view operator">
-    <${OperatorHead} />
+    <${OperatorHead}><${ScaleButton} text="Add a node…" /><//>
     <div class="panels">
+      <${Scaling} />
       <${Comparison} c=${c} all=${all} />
       <${Rollout} revisions=${history.value?.items ?? []} />
       <${Nodes} c=${c} all=${all} />
@@ -54,9 +58,14 @@ function spread(all, of) {
  * @returns {View}
  */
 function Comparison({ c, all }) {
-  const stopped = all.filter((n) => n.spec.stopped).length;
-  const wanted = all.length - stopped;
-  const ready = all.filter(isReady).length;
+  const listed = all.filter((n) => membership(n) !== 'leaving');
+  const stopped = listed.filter((n) => n.spec.stopped).length;
+  const wanted = listed.length - stopped;
+  const ready = listed.filter(isReady).length;
+  const moving = ['joining', 'leaving'].flatMap((state) => {
+    const count = all.filter((n) => membership(n) === state).length;
+    return count ? [`${count} ${state}`] : [];
+  });
   const led = new Set(all.flatMap((n) => (n.status?.pid && n.status.leaderOf) || [])).size;
   const leaders = wanted > 0 ? c.spec.shards + 1 : 0;
   const { generation } = c.metadata;
@@ -64,7 +73,7 @@ function Comparison({ c, all }) {
   const mixed = condition(c, 'MixedVersions');
   /** @type {[string, string, View, boolean][]} */
   const rows = [
-    ['Nodes', `${wanted} running${stopped ? `, ${stopped} stopped` : ''}`, `${ready} ready`, all.every((n) => (n.spec.stopped ? !n.status?.pid : isReady(n)))],
+    ['Nodes', `${wanted} running${stopped ? `, ${stopped} stopped` : ''}`, [`${ready} ready`, ...moving].join(', '), moving.length === 0 && all.every((n) => (n.spec.stopped ? !n.status?.pid : isReady(n)))],
     ['Leaders', leaders ? `${leaders} (catalogue, shards)` : '0', `${led} elected`, led === leaders],
     ['Manifest', `generation ${generation}`, observedGeneration ? `generation ${observedGeneration}` : '–', observedGeneration === generation],
     ['Settings', rollout ? `revision ${rollout.revision}` : '–', spread(all, revisionOf), !!rollout && !all.some((n) => n.status?.outdated)],
@@ -92,8 +101,11 @@ function Nodes({ c, all }) {
       <td data-label="Actual"><div><${Phase} node=${n} />${!!pid && html`, <span class=${outdated ? 'tone-busy' : ''}>${revisionOf(n)}${outdated && ' (outdated)'}</span>`}${reason(n) && html`<p class="dim">${reason(n)}</p>`}</div></td>
       <td data-label="Version">${pid ? versionOf(n) : '–'}</td>
       <td data-label="Conditions"><div class="chips">${n.spec.stopped && !pid ? '–' : conditions.map((x) => html`<span title=${x.message}><${ConditionSign} condition=${x} /> ${x.type}</span>`)}</div></td>
-      <td class="n"><button class="small" aria-label="Why: ${name}" onClick=${() => explain('nodes', name)}>Why?</button></td>
+      <td class="n"><span class="actions"><${ScaleButton} remove name=${name} /><button class="small" aria-label="Why: ${name}" onClick=${() => explain('nodes', name)}>Why?</button></span></td>
     </tr>`;
   };
-  return html`<section class="panel nodelist whole"><${Table} label="Nodes" columns=${['Node', 'Wanted', 'Actual', 'Version', 'Conditions', '#Details']} rows=${all} row=${row} empty="The cluster has no nodes yet." /></section>`;
+  return html`<section class="panel nodelist whole">
+    <${Table} label="Nodes" columns=${['Node', 'Wanted', 'Actual', 'Version', 'Conditions', '#Details']} rows=${all} row=${row} empty="The cluster has no nodes yet." />
+    ${!readOnly && scaleElsewhere && html`<p class="dim elsewhere">${scaleElsewhere}</p>`}
+  </section>`;
 }

@@ -4,8 +4,10 @@ import { html, useEffect, useLayoutEffect, useRef, useState } from '../lib/html.
 import { bytes, count, groupName, micros, rate } from '../lib/format.js';
 import { isKnown, look, words } from '../lib/phase.js';
 import { to } from '../lib/router.js';
+import { mayScale } from '../data/api.js';
 import { clusterName } from '../data/objects.js';
 import { follow, samples } from '../data/throughput.js';
+import { ScaleButton } from './actions.js';
 
 const sizes = [[216, 108], [156, 96], [132, 72], [108, 66], [92, 50], [76, 50], [76, 40]]; // sizes of a card, largest first
 const gap = 16; // space between cards, in which links are visible
@@ -77,6 +79,7 @@ function Figures({ loads, shards }) {
       ${figure('publish p99', p99 > 0 ? micros(p99) : '–', '', 'Time from receiving a message to acknowledging it, on the slowest node')}
       ${figure('disk', disk > 0 ? bytes(disk) : '–', free < Infinity && html` <span class="dim">${bytes(free)} free</span>`, 'Size of the largest data folder, including space reserved for the log, and the least free space')}
     </dl>
+    ${mayScale && html`<p class="scale"><span class="dim">nodes</span><${ScaleButton} /><${ScaleButton} remove /></p>`}
     <p class="legend"><i class="on">0</i> leads <i>0</i> follows<br />C catalogue${shards > 0 ? `, ${shards > 1 ? `0–${shards - 1} shards` : '0 shard'}` : ''}</p>
   </div>`;
 }
@@ -141,9 +144,10 @@ function Card({ node, x, y, w, h, groups, status }) {
   </g>`;
 }
 
-// short shortens a state, but keeps its countdown.
+// short shortens a state, but keeps its countdown or percentage.
 function short(node, says, cut) {
   if (says.length <= cut) return says;
+  if (says.endsWith('%')) return says.split(' ')[1];
   const n = /\d+( s|\S+)$/.exec(says);
   return n ? `${says.split(/[ ,]/)[0]}, ${n[0]}` : says.split(/[ ,]/)[0];
 }

@@ -16,8 +16,8 @@ const looks = { Complete: ['●', 'ok'], Paused: ['❚❚', 'busy'], Stopped: ['
 export const rolloutLook = (rollout) => looks[rollout.phase] ?? ['◐', 'busy'];
 
 /**
- * Links to the operator's view if there is something to see: a rollout, a cluster that is not ready,
- * or mixed versions.
+ * Links to the operator's view if there is something to see: a rollout, scaling, a cluster that is
+ * not ready, or mixed versions.
  * @param {{cluster: Cluster}} props
  * @returns {View}
  */
@@ -28,6 +28,7 @@ export function Progress({ cluster }) {
   if (rollout && rollout.phase !== 'Complete') {
     return link(rolloutLook(rollout), `${rollout.phase === 'Progressing' ? 'Rollout' : `Rollout ${rollout.phase.toLowerCase()}`} ${rollout.updated}/${rollout.total}`);
   }
+  if (condition(cluster, 'Scaling')?.status === 'True') return link(['◐', 'busy'], 'Scaling');
   if (!isTrue(cluster, 'Ready')) return link(['▲', 'busy'], 'Why not ready?');
   const mixed = condition(cluster, 'MixedVersions');
   return mixed?.status === 'True' && link(['▲', 'busy'], mixed.reason === 'RestartPending' ? 'Upgrade pending' : 'Mixed versions');

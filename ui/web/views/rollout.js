@@ -1,7 +1,7 @@
 // lazy: the progress of a rollout with its buttons, and the revisions.
 import { html, useState } from '../lib/html.js';
 import { dayTime, plural } from '../lib/format.js';
-import { isReady } from '../lib/phase.js';
+import { isReady, membership } from '../lib/phase.js';
 import { readOnly } from '../data/api.js';
 import { cluster, live, nodes } from '../data/objects.js';
 import { controlRollout } from '../data/rollout.js';
@@ -95,7 +95,7 @@ export function Rollout({ revisions }) {
       </span>`}
     </div>
     <p class="state" role="status"><b class="tone-${tone}"><span class="sign" aria-hidden="true">${sign}</span> ${rollout.phase}</b> ${rollout.updated} of ${plural(rollout.total, 'node')} at revision ${rollout.revision}</p>
-    <ol class="steps">${nodes.value.filter((/** @type {Node} */ n) => !n.spec.stopped).map(step)}</ol>
+    <ol class="steps">${nodes.value.filter((/** @type {Node} */ n) => !n.spec.stopped && membership(n) !== 'leaving').map(step)}</ol>
     <p class=${rollout.phase === 'Stopped' ? 'tone-bad' : 'dim'}>${rollout.message}</p>
     ${rollout.paused && rollout.phase !== 'Paused' && html`<p class="tone-busy">Rollouts are paused: new settings restart no node until you resume them.</p>`}
     ${outcome}

@@ -10,6 +10,7 @@ import { nodes } from '../data/objects.js';
  * @returns {string}
  */
 export function wantedOf(node, cluster) {
+  if (node.status?.membership?.state === 'leaving') return 'Removed';
   const revision = cluster.status?.rollout?.revision;
   return node.spec.stopped ? 'Stopped' : `Running${revision ? `, revision ${revision}` : ''}`;
 }
