@@ -68,8 +68,8 @@ var doors = map[string][]string{
 	"github.com/spf13/pflag":                  {"cmd/cli"},
 	"github.com/spf13/viper":                  {"config"},
 	"github.com/hashicorp/memberlist":         {"member/gossip"},
-	"go.etcd.io/raft":                         {"raftnode/…"},
-	"google.golang.org/protobuf":              {"raftnode/…"}, // raft's messages are protocol buffers
+	"go.etcd.io/raft":                         {"raftnode/…", "member/sim"}, // the simulation checks raft's entries
+	"google.golang.org/protobuf":              {"raftnode/…", "member/sim"}, // raft's messages are protocol buffers
 	"go.etcd.io/bbolt":                        {"controller/store/…", "cmd/internal/migrate"},
 	"github.com/twmb/franz-go/pkg/kmsg":       {"topics/kafka", "topics/bench", "member/sim", "cmd/cli"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"topics/bench"},
