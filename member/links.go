@@ -12,6 +12,7 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
+	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
@@ -116,6 +117,10 @@ func (n *node) openLinks(e *Engine) error {
 		ID: e.id, Cluster: id.Member.ClusterID, Incarnation: uint64(id.Start), Peers: peers, Names: names,
 		LocalHost: local, Key: n.o.Key, Receiver: n.receiver(e), Logger: n.log, QueueBytes: e.limits().link,
 		PlannedPort: func(node uint64) int { return n.o.plannedPort(e.nodeName(node)) },
+		Changing: func(node uint64) bool {
+			peer, known := e.layout().Node(node)
+			return !known || peer.State != topics.NodeMember || !e.self().State.Wanted()
+		},
 	})
 	if err != nil {
 		return err

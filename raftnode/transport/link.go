@@ -244,7 +244,11 @@ func (l *link) logEnd(err error) {
 		} else if errors.As(err, &op) {
 			err = op.Err
 		}
-		l.t.log(slog.LevelWarn, "peer not connected", "peer", l.t.name(l.node), "addr", l.route.configured(), "err", err)
+		level := slog.LevelWarn
+		if changing := l.t.opts.Changing; changing != nil && changing(l.node) {
+			level = slog.LevelInfo
+		}
+		l.t.log(level, "peer not connected", "peer", l.t.name(l.node), "addr", l.route.configured(), "err", err)
 		l.failing = true
 	}
 }

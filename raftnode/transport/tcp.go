@@ -33,6 +33,10 @@ type TCPOptions struct {
 	// unknown. A link tries that port if it cannot connect at the address in Peers. The function is
 	// called concurrently, and must not block. Optional.
 	PlannedPort func(node uint64) int
+	// Changing reports whether a peer, or this node, is being added to the cluster or removed from
+	// it. A failed connection is then no reason for a warning. The function is called concurrently,
+	// and must not block. Optional.
+	Changing func(node uint64) bool
 	// Names maps the number of each peer to the name that is used in logs and errors. A peer
 	// without a name is shown as a number.
 	Names map[uint64]string

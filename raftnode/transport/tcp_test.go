@@ -295,6 +295,16 @@ func TestOutageLogsOneWarning(t *testing.T) {
 	}
 }
 
+func TestNoWarningAboutAPeerThatIsAddedOrRemoved(t *testing.T) {
+	addr, _ := reservePort(t)
+	lines := make(lineWriter, 1000)
+	start(t, listen(t, "127.0.0.1"), TCPOptions{ID: 1, Peers: map[uint64]string{2: addr},
+		Changing: func(node uint64) bool { return node == 2 }, Logger: slog.New(slog.NewTextHandler(lines, nil))})
+	if line := await(t, lines, "the failed dial"); !strings.Contains(line, `level=INFO msg="peer not connected"`) {
+		t.Fatal(line)
+	}
+}
+
 func TestRefusalAfterAnOutageIsLogged(t *testing.T) {
 	la := listen(t, "127.0.0.1")
 	addr, listenNow := reservePort(t)
