@@ -3,6 +3,7 @@ package kafka
 import (
 	"fmt"
 	"net"
+	"sync/atomic"
 	"testing"
 
 	"github.com/wiber/wiber/topics/backend"
@@ -47,5 +48,31 @@ func TestBrokersComeAndGo(t *testing.T) {
 		if got != x.want {
 			t.Errorf("%s:\ngot  %s\nwant %s", x.name, got, x.want)
 		}
+	}
+}
+
+// handedOver is a cluster whose catalogue node 1 leads, and whose shard node 2 leads.
+type handedOver struct {
+	brokerList
+	self int
+}
+
+func (h handedOver) Leadership(group uint64) backend.Leadership {
+	return backend.Leadership{Node: int(group) + 1, Serving: int(group)+1 == h.self}
+}
+
+// The catalogue moves last, so its leader may have left some shards hours ago. It would send clients
+// to their former leaders.
+func TestLeavingLeaderOfTheCatalogueIsNotListed(t *testing.T) {
+	t.Parallel()
+	cluster := handedOver{brokerList{all: []Broker{{ID: 1, Up: true, Leaving: true}, {ID: 2, Up: true}}}, 2}
+	s := &Server{backend: cluster, o: Options{Node: 2, Shards: 1}, confirmer: &confirmer{backend: cluster, leases: make([]atomic.Int64, 2)}}
+	c := conn{Server: s, nc: addressedConn{local: &net.TCPAddr{}}}
+	v, offsets := c.view(), offsetsTopic.Stream(0)
+	if len(v.up) != 1 || v.up[0].ID != 2 || v.controller != 2 || v.leaders[s.raftGroup(offsets)].Node != 2 {
+		t.Errorf("brokers %+v, controller %d, leaders %+v", v.up, v.controller, v.leaders)
+	}
+	if _, err := s.lead(offsets); err != nil {
+		t.Errorf("%s on node 2: %v", offsetsTopic.Name, err)
 	}
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // offsetsTopic stands in for Kafka's internal topic, which some clients look for. It has one
-// partition, which is always empty. Its uid is 0, and the leader of the catalogue serves it.
+// partition, which is always empty. Its uid is 0, and it belongs to the catalogue's raft group.
 var offsetsTopic = &topics.Topic{Name: "__consumer_offsets", Partitions: 1, CreatedTS: 1}
 
 // topic returns a topic from this node's copy of the catalogue.
@@ -51,8 +51,9 @@ var errNotLeader = errorf(notLeaderOrFollower, "this node does not lead the part
 
 // lead returns the leader epoch of a partition, or errNotLeader if this node does not serve it.
 func (s *Server) lead(p topics.Stream) (epoch int32, err error) {
-	l := s.backend.Leadership(s.raftGroup(p))
-	if !l.Serving {
+	group := s.raftGroup(p)
+	l := s.backend.Leadership(group)
+	if !l.Serving && (group != backend.Catalogue || !s.confirmer.serves(group)) {
 		return -1, errNotLeader
 	}
 	return int32(l.Term), nil
@@ -105,6 +106,13 @@ func (c *conn) view() view {
 			l.Node = 0 // clients cannot use a leader without its address
 		}
 		v.leaders = append(v.leaders, l)
+	}
+	// A leaving node may lead the catalogue long after it has left some shards. Clients need not know
+	// it then, because any leader of a shard can stand in for it.
+	if first := &v.leaders[backend.Catalogue]; slices.ContainsFunc(all, func(b Broker) bool { return b.ID == first.Node && b.Leaving }) {
+		if i := slices.IndexFunc(v.leaders[1:], func(l backend.Leadership) bool { return l.Node != 0 }); i >= 0 {
+			first.Node = v.leaders[1+i].Node
+		}
 	}
 	// If this node knows no leader of the catalogue, it may itself be cut off while the other nodes
 	// are fine. It then lists all nodes as brokers, because clients forget the brokers that are not
