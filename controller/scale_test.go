@@ -3,6 +3,7 @@ package controller
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -105,6 +106,7 @@ func TestAddedNodesJoinAndNoOtherIsRestarted(t *testing.T) {
 		contains(t, w.why(v1alpha1.KindShard, "0"), "the shard is moving", "n5 the shard is being copied to it")
 		cl, _ := w.Cluster("demo")
 		contains(t, fmt.Sprint(v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterQuorumAvailable)), "True", "a quorum is 2 of 3 nodes")
+		contains(t, fmt.Sprint(v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterDegraded)), "False", "Healthy")
 
 		catalogue.finish()
 		w.scalingIs(200*time.Millisecond, "Ready", "5 of 5")
@@ -135,8 +137,13 @@ func TestLeavingNodesRunUntilTheyAreRemoved(t *testing.T) {
 		}
 
 		catalogue.finish()
+		path := w.writes("n3", "")
 		w.fake.Exit("n3", 0)
 		w.scalingIs(2*time.Second, "Ready", "1 of 1")
+		log, err := os.ReadFile(path)
+		if _, end, ok := strings.Cut(string(log), "exited while leaving the cluster"); !ok || strings.Contains(end, "nextStart") {
+			t.Errorf("the log of n3: %v\n%s", err, log)
+		}
 		if nodes, _ := w.Nodes(""); len(nodes.Items) != 1 || len(w.pids()) != 1 || len(w.fake.Started()) != 4 {
 			t.Errorf("running %v after the starts %s:\n%s", w.pids(), w.startedSince(0), w.picture())
 		}

@@ -94,7 +94,7 @@ func (s *step) clusterStatus(state plan.State, problems []nodestatus.Problem) v1
 			continue
 		case ready:
 			wantedReady++
-		default:
+		case !s.scaling.copies(s.Nodes[n.ID]):
 			missing = cmp.Or(missing, fmt.Sprintf("node %s is not ready", n.ID))
 		}
 		wanted++

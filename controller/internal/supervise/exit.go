@@ -165,6 +165,8 @@ func endLine(run *store.Run, pid int, how, next string, asked bool, hold *store.
 	at, nextStart := run.LastTermination.At.Time, run.NextStart
 	level := slog.LevelError
 	switch {
+	case how == leftCluster: // it restarts only if the cluster turns out to need it
+		level, nextStart = slog.LevelInfo, time.Time{}
 	case asked:
 		level = slog.LevelInfo
 	case run.Halted != "":

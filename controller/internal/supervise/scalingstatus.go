@@ -28,6 +28,12 @@ func (m *scaling) membership(n *Node) *v1alpha1.Membership {
 	return st
 }
 
+// copies reports whether a node is joining, and nothing delays it. It has not failed, although it is
+// not ready.
+func (m *scaling) copies(n *Node) bool {
+	return n != nil && n.Process != nil && n.Process.Misses == 0 && n.Report.Join != nil && cmp.Or(m.membership(n), new(v1alpha1.Membership)).Waiting == ""
+}
+
 // status returns the ScalingStatus of the cluster.
 func (m *scaling) status(s *step) v1alpha1.ScalingStatus {
 	st := v1alpha1.ScalingStatus{Revision: m.Revision, ObservedRevision: m.Requested.Revision, Joining: m.Joining()}
