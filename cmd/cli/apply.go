@@ -339,7 +339,7 @@ func (a *app) waitClusterReady(ctx context.Context, s *apiclient.Client, name st
 				return fmt.Errorf("%s cannot become ready: %s", object, why)
 			}
 			if scaling := v1alpha1.FindCondition(c.Status.Conditions, v1alpha1.ClusterScaling); scaling != nil {
-				progress.print(scaling.Message)
+				progress.print(strings.Join(append([]string{scaling.Message}, describeNodes(ctx, s, name, joinProgress)...), "; "))
 			}
 		}
 		if pause(ctx, s.Clock, retryEvery) == nil {
@@ -359,6 +359,14 @@ func (a *app) waitClusterReady(ctx context.Context, s *apiclient.Client, name st
 		}
 		return fmt.Errorf("%s is not ready after %s%s", object, timeout, why)
 	}
+}
+
+// joinProgress returns the progress of a node that is joining, or "".
+func joinProgress(n *v1alpha1.Node) string {
+	if m := n.Status.Membership; m != nil && m.State == v1alpha1.MembershipJoining && m.Waiting == "" {
+		return fmt.Sprintf("%d%% copied", m.Percent)
+	}
+	return ""
 }
 
 // describeNodes calls describe for each node of the cluster and returns the non-empty results, as

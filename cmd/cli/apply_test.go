@@ -162,3 +162,28 @@ func TestWaitTimeoutSaysWhatIsNotReady(t *testing.T) {
 		}
 	})
 }
+
+// scalingController has a cluster to which a node is being added.
+type scalingController struct{}
+
+func (scalingController) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	if strings.HasSuffix(r.URL.Path, "/nodes") {
+		w.WriteString(`{"items": [{"metadata": {"name": "n1"}}, {"metadata": {"name": "n2"}, "status": {"membership": {"state": "joining", "percent": 42}}}]}`)
+	} else {
+		w.WriteString(`{"status": {"conditions": [{"type": "Ready", "status": "False"}, {"type": "Scaling", "status": "True", "message": "adding n2"}]}}`)
+	}
+	return w.Result(), nil
+}
+
+func TestWaitShowsTheProgressOfJoiningNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stderr strings.Builder
+		a := &app{clock: timesvc.NewSystem(timesvc.Skew{}), stderr: &stderr}
+		s := &apiclient.Client{Base: "http://controller", Clock: a.clock, HTTP: &http.Client{Transport: scalingController{}}}
+		const want = "waiting: adding n2; node n2: 42% copied\n"
+		if err := a.waitReady(t.Context(), s, []string{"shop"}, 10*time.Second); err == nil || stderr.String() != want {
+			t.Errorf("%v\ngot  %q\nwant %q", err, &stderr, want)
+		}
+	})
+}
