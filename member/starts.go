@@ -109,7 +109,10 @@ func (e *Engine) Greetings(r transport.Receiver, stop func(error)) transport.Rec
 			stop(refusal(err))
 			return err
 		}
-		if peer < e.newestID(peer) {
+		if n, known := e.layout().Node(peer); known && peer < n.RaftID {
+			if n.State == topics.NodeRemoved {
+				return fmt.Errorf("%s was removed from the cluster", n.Name)
+			}
 			return fmt.Errorf("the folder of %s was replaced by a newer one", e.nodeName(peer))
 		}
 		if start, newest := Start(h.Incarnation), e.NewestStart(peer); start.Count() > newest.Count()+maxStartsMissed {
