@@ -140,12 +140,12 @@ func (a *app) awaitRecovery(ctx context.Context, node *apiclient.Client, number 
 func printRecovery(w io.Writer, r nodestatus.Recovery) {
 	fmt.Fprintf(w, "Without %s, these groups have no majority:\n\n", strings.Join(r.Lost, ", "))
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
-	fmt.Fprintln(table, "GROUP\tCONTINUES FROM\tLAST ENTRY\tTOPICS")
+	fmt.Fprintln(table, "GROUP\tCONTINUES FROM\tCOMPLETE UNTIL\tTOPICS")
 	catalogue := false
 	for _, g := range r.Groups {
 		last, names := g.Last.UTC().Format("2006-01-02T15:04:05.000Z"), strings.Join(g.Topics, ", ")
 		if g.Last.IsZero() {
-			last = "none: restarts empty"
+			last = "never: may restart empty"
 		}
 		switch more := g.TopicCount - len(g.Topics); {
 		case g.Group == "catalogue":
@@ -159,12 +159,12 @@ func printRecovery(w io.Writer, r nodestatus.Recovery) {
 	}
 	table.Flush()
 	fmt.Fprint(w, `
-- Messages and committed offsets after a shard's last entry may be lost, even if they were acknowledged.
+- Messages and committed offsets after a shard's time may be lost, even if they were acknowledged.
 - Their offsets will be reused for new messages. Restart producers and consumers.
 - Messages that were never acknowledged may appear.
 `)
 	if catalogue {
-		fmt.Fprint(w, "- Changes to topics and nodes after the catalogue's last entry may be lost. A topic that was created later is lost with all its messages.\n")
+		fmt.Fprint(w, "- Changes to topics and nodes after the catalogue's time may be lost. A topic that was created later is lost with all its messages.\n")
 	}
 	fmt.Fprintln(w)
 }

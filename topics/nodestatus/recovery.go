@@ -18,7 +18,8 @@ type RecoveryGroup struct {
 	Group string `json:"group"` // "catalogue" or "shard 0"
 	// Node has the most recent log among the surviving nodes.
 	Node string `json:"node"`
-	// Last is the last timestamp in that log. It is zero if the group restarts empty.
+	// Last is the timestamp of the last entry that a survivor knows to be committed. Nothing that was
+	// acknowledged until then is lost. It is zero if there is no such entry.
 	Last time.Time `json:"last,omitzero"`
 	// Topics names the first few of the TopicCount topics that have partitions in the shard.
 	Topics     []string `json:"topics,omitempty"`

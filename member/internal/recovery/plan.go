@@ -147,13 +147,15 @@ func (p *Plan) add(g raftnode.GroupID, reports []*Report) error {
 	if hasMajority(log, reports) {
 		return nil
 	}
-	var term uint64
+	// Only committed entries tell up to when nothing is lost. A leader that is cut off keeps appending
+	// while the majority acknowledges other messages.
+	var term, ts uint64
 	for _, r := range reports {
 		// The node has stored or freed messages on behalf of entries that no longer exist.
 		if own := r.Groups[g]; own.Stored > log.Last || r == chosen && own.Stateless {
 			return fmt.Errorf(`%s was fetching a new copy of %s from a lost node; stop it, and add it to --lost, or copy its data with "wiberctl backup --node"`, r.Node, g.Name())
 		}
-		term = max(term, r.Groups[g].Term)
+		term, ts = max(term, r.Groups[g].Term), max(ts, r.Groups[g].CommitTS)
 	}
 	if log.Applying {
 		return fmt.Errorf("%s is still applying entries of %s, which may change its voters; try again", chosen.Node, g.Name())
@@ -161,8 +163,8 @@ func (p *Plan) add(g raftnode.GroupID, reports []*Report) error {
 	p.Takeovers = append(p.Takeovers, Takeover{Group: g, RaftID: chosen.RaftID, Term: term + termGap})
 	names := best(reports, int(raftnode.Catalogue)).Groups[g]
 	summary := nodestatus.RecoveryGroup{Group: g.Name(), Node: chosen.Node, Topics: names.Topics, TopicCount: names.TopicCount}
-	if log.LastTS > 0 {
-		summary.Last = time.UnixMicro(int64(log.LastTS)).UTC()
+	if ts > 0 {
+		summary.Last = time.UnixMicro(int64(ts)).UTC()
 	}
 	p.Summary.Groups = append(p.Summary.Groups, summary)
 	return nil

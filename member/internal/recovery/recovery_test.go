@@ -41,7 +41,7 @@ func newCluster() *cluster {
 		nodes = append(nodes, topics.Node{Name: fmt.Sprint("n", i+1), RaftID: i + 1, UID: [16]byte{byte(i + 1)}})
 	}
 	for _, self := range nodes[:2] {
-		log := Log{Term: 3, Last: 10, LastTerm: 3, LastTS: 1e6, Voters: []uint64{1, 2, 3, 4, 5}}
+		log := Log{Term: 3, Last: 10, LastTerm: 3, CommitTS: 1e6, Voters: []uint64{1, 2, 3, 4, 5}}
 		n := &fakeNode{name: self.Name, report: Report{RaftID: self.RaftID, UID: self.UID, Formed: true, Level: topics.LayoutLevel,
 			Nodes: slices.Clone(nodes), Groups: []Log{log, log, log}}}
 		n.start()
@@ -78,7 +78,7 @@ func TestMostRecentLogIsChosen(t *testing.T) {
 	n1, n2 := c.report("n1").Groups, c.report("n2").Groups
 	n2[0].Last, n2[1].TopicCount = 11, 7
 	n1[1].Last, n2[1].LastTerm, n2[1].Term = 20, 4, 5
-	n1[2].Stateless, n2[2].LastTS = true, 0
+	n1[2].Stateless, n1[2].CommitTS, n2[2].CommitTS = true, 0, 0
 	r, err := c.run(false)
 	if got := fmt.Sprint(r.Number, r.Lost, r.Started); err != nil || got != "1 [n3 n4 n5] false" || c.nodes["n1"].plan != nil {
 		t.Fatal(got, err)

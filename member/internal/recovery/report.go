@@ -35,8 +35,8 @@ type Log struct {
 	Term      uint64   `json:"term"`
 	Last      uint64   `json:"last"`
 	LastTerm  uint64   `json:"lastTerm"`
-	LastTS    uint64   `json:"lastTs"`
 	Commit    uint64   `json:"commit"`
+	CommitTS  uint64   `json:"commitTs"` // the last timestamp up to Commit
 	Applied   uint64   `json:"applied"`
 	Stored    uint64   `json:"stored"`    // the last entry that the node's index files depend on
 	Stateless bool     `json:"stateless"` // see raftnode.Config.Stateless
@@ -57,7 +57,7 @@ func (r *Report) AddGroup(s raftnode.GroupStatus, log *wal.Group, applied, ts ui
 		}
 	}()
 	stored := log.Stored()
-	l := Log{Term: s.Term, Commit: s.Commit, Applied: applied, LastTS: ts, Stored: max(stored.Through, stored.AsOf),
+	l := Log{Term: s.Term, Commit: s.Commit, Applied: applied, CommitTS: ts, Stored: max(stored.Through, stored.AsOf),
 		Stateless: stateless || applied < log.Base(), Applying: s.Applied < s.Commit, Voters: s.Voters, Outgoing: s.Outgoing}
 	if l.Last, err = log.LastIndex(); err != nil {
 		return err
@@ -72,7 +72,9 @@ func (r *Report) AddGroup(s raftnode.GroupStatus, log *wal.Group, applied, ts ui
 		}
 		for _, e := range entries {
 			if next++; e.GetType() == 0 { // not a change of the configuration
-				l.LastTS = max(l.LastTS, r.Traces.AddEntry(e.GetData(), view))
+				if ts := r.Traces.AddEntry(e.GetData(), view); e.GetIndex() <= l.Commit {
+					l.CommitTS = max(l.CommitTS, ts)
+				}
 			}
 		}
 	}
