@@ -2,7 +2,9 @@ package explain
 
 import (
 	"slices"
+	"strings"
 
+	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -26,6 +28,7 @@ func (v *View) Whole() *v1alpha1.Explanation {
 	}
 	v.addScaling(e)
 	v.addNodes(e)
+	v.adviseRecovery(e)
 	for _, p := range v.Problems {
 		addCause(e, p.Node, p.Message)
 	}
@@ -58,6 +61,27 @@ func (v *View) addNodes(e *v1alpha1.Explanation) {
 		case n.Status.PID == 0 || n.Status.Phase == v1alpha1.NodeUnknown || !v.lacksQuorum(): // otherwise it only waits for the others
 			v.advise(e, "See what is wrong with "+spec.ID, "why "+spec.ID)
 		}
+	}
+}
+
+// adviseRecovery names the last resort of a cluster that has some of its nodes, but no quorum. Nodes
+// that a user has stopped or holds down are not lost.
+func (v *View) adviseRecovery(e *v1alpha1.Explanation) {
+	var lost []string
+	voters, stopped := 0, 0
+	for _, n := range v.Nodes {
+		switch st := &n.Status; {
+		case st.Membership != nil && st.Membership.State == v1alpha1.MembershipJoining:
+			continue
+		case n.Spec.Stopped || st.Reason == v1alpha1.NodeHeld:
+			stopped++
+		case st.PID == 0 || st.Phase == v1alpha1.NodeUnknown || st.Replacement != nil:
+			lost = append(lost, n.Name)
+		}
+		voters++
+	}
+	if len(lost)+stopped < voters && voters-len(lost) < plan.Quorum(voters) {
+		v.advise(e, "Only if these nodes or their data are gone for good, see what it costs to continue without them", "recover --lost "+strings.Join(lost, ","))
 	}
 }
 

@@ -214,7 +214,7 @@ func (g *Sender) watchLeaderLocked() {
 		attrs = append(attrs, "before", g.set.nodeName(g.lastLeader))
 	}
 	g.laterLocked(func() {
-		g.o.Logger.Warn("no leader: nothing can be written until a majority of the nodes is connected", attrs...)
+		g.o.Logger.Warn("no leader: nothing can be written until a majority of the nodes is connected; if it is lost for good, see wiberctl recover --help", attrs...)
 	})
 }
 

@@ -30,7 +30,7 @@ func TestOnlyLongGapsWithoutALeaderAreLogged(t *testing.T) {
 		{"a transfer", 3, 0, "level=INFO msg=\"leader changed\" shard=0 leader=n3 before=n2 term=3\n"},
 		{"an election with a split vote", 2, 2 * 10, "level=INFO msg=\"leader changed\" shard=0 leader=n2 before=n3 term=4\n"},
 		{"the same leader again", 2, 10, ""},
-		{"a majority that was away", 2, 100, "level=WARN msg=\"no leader: nothing can be written until a majority of the nodes is connected\" shard=0 before=n2\n" +
+		{"a majority that was away", 2, 100, "level=WARN msg=\"no leader: nothing can be written until a majority of the nodes is connected; if it is lost for good, see wiberctl recover --help\" shard=0 before=n2\n" +
 			"level=INFO msg=\"leader is back\" shard=0 leader=n2 term=6\n"},
 	} {
 		leads(shard, 0)
