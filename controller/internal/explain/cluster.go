@@ -58,6 +58,8 @@ func (v *View) addNodes(e *v1alpha1.Explanation) {
 		switch {
 		case spec.Stopped:
 			v.advise(e, "Start "+spec.ID, "start "+spec.ID)
+		case n.Status.Phase != v1alpha1.NodeUnknown && n.Status.PID != 0 && v.moving(spec.ID) == v1alpha1.MembershipJoining:
+			v.advise(e, "Follow the progress", "get nodes -w")
 		case n.Status.PID == 0 || n.Status.Phase == v1alpha1.NodeUnknown || !v.lacksQuorum(): // otherwise it only waits for the others
 			v.advise(e, "See what is wrong with "+spec.ID, "why "+spec.ID)
 		}
