@@ -31,9 +31,9 @@ func (s *scaling) awaitRecovery(via, query, text string) {
 func TestSurvivorsRecoverAndRefuseTheLostNodes(t *testing.T) {
 	parallel(t)
 	s := newScaling(t, 4)
-	all := []string{"n1", "n2", "n3", "n4"}
-	for _, id := range all {
-		s.start(id, all...)
+	start := func(id string) { s.nodes[id] = startNode(t, s.all, id) } // unlike s.start, it allows refused connections
+	for _, id := range nodeIDs(s.all, true) {
+		start(id)
 	}
 	s.publish("n1", "t", "first")
 	s.awaitRecovery("n1", "lost=n4", "n4 is connected to")
@@ -44,9 +44,9 @@ func TestSurvivorsRecoverAndRefuseTheLostNodes(t *testing.T) {
 	s.stop("n3")
 	s.stop("n2")
 
-	s.start("n1", all...)
+	start("n1")
 	s.awaitRecovery("n1", "lost=n3,n4&accept-data-loss=true", "n2 does not respond")
-	s.start("n2", all...)
+	start("n2")
 	s.awaitRecovery("n1", "lost=n3,n4", `"topics":["t"]`)
 	s.awaitStates("n1", "member member member member")
 	s.awaitRecovery("n1", "lost=n3,n4&accept-data-loss=true", `"started":true`)
@@ -55,7 +55,7 @@ func TestSurvivorsRecoverAndRefuseTheLostNodes(t *testing.T) {
 	s.await("n1", "/topics/t/messages?read=local", "second")
 	s.awaitRecovery("n2", "lost=n4,n3&accept-data-loss=true", `"number":1`)
 
-	s.start("n3", all...)
+	start("n3")
 	lost := s.nodes["n3"]
 	delete(s.nodes, "n3")
 	if err := lost.ends(t); exitCode(err) != 78 || !strings.Contains(err.Error(), "has recovered from a lost majority without this node") {
@@ -69,7 +69,7 @@ func TestSurvivorsRecoverAndRefuseTheLostNodes(t *testing.T) {
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
-	s.start("n3", all...)
+	start("n3")
 	s.apply("n1", "n1", "n2", "n3")
 	s.awaitStates("n3", "member member member removed")
 	s.await("n3", "/topics/t/messages?read=local", "third")
