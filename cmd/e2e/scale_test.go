@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -52,6 +53,30 @@ func TestScaleUpAndDown(t *testing.T) {
 	c.finishFlows(flows...)
 	c.checkFoldersKept("n1", "n3", "n4", "n5")
 	c.checkNoEvents(v1alpha1.EventReplacing, v1alpha1.EventDataDamaged)
+}
+
+func TestDeadNodeIsReplacedInOneApply(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, manifest{nodes: 4, spec: "  restartPolicy: Never\n"})
+	c.declare("n1", "n2", "n3")
+	c.start()
+	text := c.textFlow("n2")
+	c.startFlows(text)
+	c.signal("n1", syscall.SIGKILL)
+
+	c.declare("n1", "n2")
+	eventually(t, 30*time.Second, "removing n3 is refused, because n1 is dead", func() error {
+		if out, stderr, err := c.try("apply", "-f", "cluster.yaml", "--dry-run=server"); err == nil || !strings.Contains(stderr, "n1") || !strings.Contains(stderr, "majority") {
+			return fmt.Errorf("%v: %s%s", err, out, stderr)
+		}
+		return nil
+	})
+
+	c.names = []string{"n2", "n3", "n4"}
+	c.keepingProcesses(c.applyDeclared)
+	c.awaitFlows(text)
+	c.finishFlows(text)
+	c.checkFoldersKept("n1")
 }
 
 func TestReleasedClusterIsUpgradedAndScaled(t *testing.T) {
