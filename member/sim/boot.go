@@ -24,7 +24,7 @@ func (n *node) start() {
 	n.kept = nil
 	n.woken = false
 	n.held = false
-	n.checkedLevel = 0
+	n.checkedLevel, n.holdUp = 0, holdUp{}
 	n.heard, n.peers, n.following, n.left = map[uint64]int{}, nil, false, false
 	n.forgetful = n.w.scaling.previous != nil && !n.w.calm && n.w.chance(0.3)
 	n.closed = make([]closed, n.w.o.Shards+1)

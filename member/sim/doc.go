@@ -27,6 +27,9 @@
 // generation number never decreases; a committed offset is never lost or replaced by an older one;
 // a change of coordinator causes no rebalance; and the group becomes stable when the faults end.
 //
+// In half of the runs an operator changes the cluster's nodes (scaling.go). The checks in moves.go
+// follow the layout and the configurations of all groups.
+//
 // Tests with planted bugs (member/sim/planted) show that the checks work: each bug must be found
 // within 40 seeds.
 //

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -27,6 +28,7 @@ type moves struct {
 	// needed has the numbers of the nodes without which one of the configurations since the last
 	// completed move has no majority.
 	needed map[uint64]bool
+	ended  bool // the cluster has come to rest, so no layout or configuration may change any more
 }
 
 type (
@@ -125,6 +127,9 @@ func (m *moves) applying(g raftnode.GroupID, e raftnode.Entry) {
 // changed checks a change of the layout, and tells the operator about it.
 func (m *moves) changed(before *topics.Layout) {
 	l := &m.layout
+	if m.ended {
+		m.w.checks.fail("the layout changes from %+v to %+v after the cluster has come to rest", *before, *l)
+	}
 	if l.Target.Version != before.Target.Version {
 		m.targets = append(m.targets, l.Target)
 		if len(before.Moving) > 0 {
@@ -211,6 +216,9 @@ func (m *moves) proposing(n *node, g raftnode.GroupID, entries []*raftpb.Entry) 
 		if err := proto.Unmarshal(e.GetData(), &change); err != nil {
 			m.w.checks.fail("group %s: entry %d: %v", g, e.GetIndex(), err)
 		}
+		if m.ended {
+			m.w.checks.fail("group %s: %s proposes %v after the cluster has come to rest", g, n.name, change.Changes)
+		}
 		m.proposed[k] = m.checkChange(n, k, change.Changes)
 	}
 }
@@ -283,6 +291,13 @@ func numbers(ids []uint64, more ...uint64) []uint64 {
 	}
 	slices.Sort(all)
 	return slices.Compact(all)
+}
+
+// remain checks that the moves have ended for good, and not only paused. It watches the cluster for
+// the given time; the check continues in later phases of the run.
+func (m *moves) remain(d time.Duration) {
+	m.ended = true
+	m.w.until(m.w.now+d, func() bool { return false })
 }
 
 // settled reports whether no node is joining or leaving, and no group is moving.

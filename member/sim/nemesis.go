@@ -18,7 +18,7 @@ type nemesis struct{ *world }
 
 // faults is the number of case values in the switch statement of act. Some kinds of fault are
 // listed under several values, so that they are chosen more often.
-const faults = 32
+const faults = 33
 
 // act periodically injects a random fault. It works in rounds: each round goes through all cases of
 // the switch in random order, so that even a short run includes the rare faults.
@@ -116,6 +116,8 @@ func (m nemesis) act() {
 		}
 	case 30, 31:
 		m.fill(n)
+	case 32:
+		m.silenceShard()
 	}
 }
 
@@ -305,7 +307,7 @@ func (m nemesis) erase(n *node) {
 // heal ends all faults, and starts all nodes that are down.
 func (m nemesis) heal() {
 	w := m.world
-	w.calm = true
+	w.calm, w.silence = true, silence{}
 	w.net.HealAll()
 	w.net.SetFaults(fairWeather)
 	for _, n := range w.nodes {

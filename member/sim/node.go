@@ -82,6 +82,7 @@ type node struct {
 	left      bool                  // the node has left a shard, and serves only Kafka clients
 
 	coordinator  *kafka.Coordinator // valid while engine is set
+	holdUp       holdUp             // see checks.checkpointing
 	checkedLevel topics.Level       // see upgrade.applied
 }
 
@@ -208,6 +209,7 @@ func (n *node) tick() {
 	n.engine.Tick()
 	n.w.checks.elected(n)
 	n.w.checks.replaced(n)
+	n.w.checks.checkpointing(n)
 	n.awaitClosed()
 	n.wake()
 	n.after(tickEvery, n.tick)
@@ -420,7 +422,9 @@ func (s spy) Send(to uint64, m transport.Message) {
 		return
 	}
 	s.n.w.checks.sending(s.n, to, m)
-	s.n.link.Send(to, m)
+	if !s.n.w.silenced(m) {
+		s.n.link.Send(to, m)
+	}
 }
 
 func (s spy) Close() {}

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -23,6 +24,7 @@ var firstSeed = map[string]uint64{
 	planted.FreedBeforeCheckpoint: 2,
 	planted.GroupTermIgnored:      36,
 	planted.LevelIgnored:          5,
+	planted.MovedBeforeSettled:    2,
 	planted.OlderCatalogue:        14,
 	planted.PartitionsIgnored:     4,
 	planted.ReadWithoutQuorum:     7,
@@ -32,14 +34,31 @@ var firstSeed = map[string]uint64{
 	planted.UncheckedStamps:       4,
 }
 
+// symptom maps a bug to a text in the failure of the check that is meant for it. Other failures do
+// not count. For a bug that is not listed, any failure counts.
+var symptom = map[string]string{
+	planted.LevelIgnored:       "support only level 3",
+	planted.MovedBeforeSettled: "after a power failure",
+	planted.ShrinkOntoDead:     "do not respond",
+	planted.StaleTarget:        "the group was at target",
+	planted.TailNotRewritten:   "a group without a leader",
+	planted.WrongFounders:      "the chain hash",
+}
+
 // The simulation must find the planted bug within 40 seeds. This test exists only in the builds
 // that TestPlantedBugsAreFound creates.
 func TestPlantedBugIsFound(t *testing.T) {
 	const seeds = 40
+	runOne := func(t *testing.T, seed uint64) (Report, error) {
+		return run(t, Options{Seed: seed, Duration: 30 * time.Second})
+	}
+	if planted.Bug == planted.LostNodeAccepted {
+		runOne = runDisaster
+	}
 	first := max(firstSeed[planted.Bug], 1)
 	for i := range uint64(seeds) {
 		seed := 1 + (first-1+i)%seeds
-		if _, err := run(t, Options{Seed: seed, Duration: 30 * time.Second}); err != nil {
+		if _, err := runOne(t, seed); err != nil && strings.Contains(err.Error(), symptom[planted.Bug]) {
 			t.Logf("%s is caught by seed %d: %v", planted.Bug, seed, err)
 			return
 		}

@@ -71,8 +71,11 @@ func Run(o Options) (report Report, err error) {
 	if o.Scaling || o.Seed%4 >= 2 {
 		w.scaling.begin()
 	}
-	if o.Seed%5 == 0 {
-		w.upgrade.begin()
+	switch o.Seed % 10 {
+	case 0:
+		w.upgrade.begin(1)
+	case 5:
+		w.upgrade.begin(topics.HighestLevel() - 1)
 	}
 	w.after(3*time.Second, nemesis{w}.act)
 
@@ -85,6 +88,7 @@ func Run(o Options) (report Report, err error) {
 	}
 	if w.checks.violation == nil {
 		w.checks.final()
+		w.moves.remain(2 * tickEvery)
 	}
 	if w.reclaims {
 		awaitSpace(w)

@@ -212,7 +212,7 @@ func (s *scaling) submit(change topics.LayoutChange) {
 		return
 	}
 	w.after(w.between(100*time.Millisecond, 500*time.Millisecond), func() { s.submit(change) })
-	if n := w.work.anyNode(); n != nil && !n.paused {
+	if n := w.work.anyNode(); n != nil && !n.paused && n.engine.Level() >= topics.LayoutLevel { // as in Engine.ChangeLayout
 		n.engine.Change(topics.NewLayout(change), 0, func(topics.Result, error) {})
 		n.wake()
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Without faults, each change of the nodes ends quickly, and with few targets.
+// Without faults, each change of the nodes ends quickly, and the last one ends for good.
 func TestMovesEndWithoutFaults(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, 1)
 	s := &rebuildStory{world: newWorld(Options{Seed: 1, Nodes: 1}), t: t}
@@ -29,7 +29,8 @@ func TestMovesEndWithoutFaults(t *testing.T) {
 	}
 	s.work.stopped = true
 	s.await("the clients have finished, and the removed nodes have exited", s.atRest)
-	if s.checks.final(); s.checks.violation != nil {
+	s.checks.final()
+	if s.moves.remain(2 * time.Second); s.checks.violation != nil {
 		t.Fatal(s.checks.violation)
 	}
 }

@@ -102,6 +102,9 @@ func TestSimSeeds(t *testing.T) {
 		"acknowledged batches", "duplicate batches", "new epochs of batch producers", "wrapped sequence numbers", "cuts inside a batch",
 		"rebalances", "commits of offsets", "consumers that left", "consumers that died", "heartbeats after a failover without a rebalance",
 		"raised feature levels", "refusals to raise the feature level",
+		"silenced shards", "segments held up by a group without a leader",
+		"completed moves", "superseded moves", "growths of the cluster", "shrinks to one node", "replacements of a name",
+		"removed nodes", "retired folders", "nodes started before their layout",
 	} {
 		if sum.Counts[what] == 0 {
 			t.Errorf("no %s in %d seeds: the run proves nothing about them", what, seeds)
@@ -130,6 +133,8 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		planted.ReusedAccepted, planted.StaleAccepted, planted.ErasedAccepted, planted.ForgedStart, planted.MovedIDs,
 		planted.NoReserve, planted.ReadyWhenVoting,
 		planted.FreedWhileLive, planted.FreedBeforeCheckpoint, planted.MergedWithoutCopy, planted.TransferFromApplied, planted.SnapshotNotSaved,
+		planted.ShrinkOntoDead, planted.MovedBeforeSettled, planted.StaleTarget, planted.WrongFounders, planted.TailNotRewritten,
+		planted.LostNodeAccepted,
 	} {
 		t.Run(bug, func(t *testing.T) {
 			t.Parallel()

@@ -3,6 +3,8 @@ package sim
 import (
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/wal"
@@ -10,19 +12,21 @@ import (
 	"github.com/wiber/wiber/topics/nodefile"
 )
 
-// upgrade is an operator whose cluster begins with a program of feature level 1. It restarts the
-// nodes with the current program one by one, and tries to raise the level all the time, also too
+// upgrade is an operator whose cluster begins with a program of a lower feature level. It restarts
+// the nodes with the current program one by one, and tries to raise the level all the time, also too
 // early. In other runs, all nodes have the current program from the start.
 type upgrade struct {
-	w   *world
-	old map[string]bool // the nodes that run the old program, or will at their next start
+	w    *world
+	from topics.Level    // the highest level that the old program supports
+	old  map[string]bool // the nodes that run the old program, or will at their next start
 }
 
 // begin must be called before the nodes start.
-func (u *upgrade) begin() {
+func (u *upgrade) begin(from topics.Level) {
 	w := u.w
+	u.from = from
 	for _, n := range w.nodes {
-		u.old[n.name], n.ranOld = true, true
+		u.old[n.name], n.ranOld = true, from == 1
 		w.after(w.between(w.o.Duration/10, w.o.Duration/2), func() { u.install(n) })
 	}
 	w.after(time.Second, u.finish)
@@ -31,7 +35,7 @@ func (u *upgrade) begin() {
 // program returns the highest level that a node's program supports.
 func (u *upgrade) program(n *node) topics.Level {
 	if u.old[n.name] {
-		return 1
+		return u.from
 	}
 	return topics.HighestLevel()
 }
@@ -81,8 +85,15 @@ func (u *upgrade) appended(n *node, recs []wal.Record) {
 	}
 	for _, r := range recs {
 		for _, e := range r.Entries {
-			if level := topics.EntryLevel(e.GetData()); level > 1 && e.GetType().String() == "EntryNormal" {
-				u.w.checks.fail("%s writes an entry of level %d while %d nodes support only level 1", n.name, level, len(u.old))
+			if e.GetType() != raftpb.EntryNormal {
+				continue
+			}
+			level := topics.EntryLevel(e.GetData())
+			for it := topics.Commands(e.GetData()); it.Next(); {
+				level = max(level, it.Command.Kind.Level())
+			}
+			if level > u.from {
+				u.w.checks.fail("%s writes an entry of level %d while %d nodes support only level %d", n.name, level, len(u.old), u.from)
 			}
 		}
 	}
@@ -101,7 +112,7 @@ func (u *upgrade) applied(n *node, a raftnode.Apply) {
 		return // the power has failed
 	}
 	_, version, err := nodefile.DecodeVersion(b)
-	if err == nil && (version < level.Formats().NodeFile || version > 1 && len(u.old) > 0) {
-		u.w.checks.fail("%s has a node.json of version %d after an entry of level %d, and %d nodes support only level 1", n.name, version, level, len(u.old))
+	if err == nil && (version < level.Formats().NodeFile || version > u.from.Formats().NodeFile && len(u.old) > 0) {
+		u.w.checks.fail("%s has a node.json of version %d after an entry of level %d, and %d nodes support only level %d", n.name, version, level, len(u.old), u.from)
 	}
 }

@@ -38,6 +38,7 @@ type world struct {
 	report  Report
 	calm    bool  // true if no new faults are injected, as in the second phase of a run
 	deck    []int // the faults that remain in the current round; see nemesis.act
+	silence silence
 	// flooded is true if the run has an extra client (see flood). That client publishes so many
 	// message ids that it fills the tables in which the shards remember ids.
 	flooded bool
