@@ -71,19 +71,25 @@ func (n *node) layoutLoop(ctx context.Context, e *Engine, srv *server.Server, st
 }
 
 // joining returns the progress of a node that is being added to its cluster, or nil.
+//
+// A name that returns gets a new replica, like a node that has lost its data. It is joining until
+// that replacement is complete.
 func (n *node) joining() *nodestatus.Join {
-	if e := n.engine.Load(); e != nil {
-		if e.self().State != topics.NodeJoining {
-			return nil
-		}
-		return &nodestatus.Join{Percent: e.copied()}
-	}
 	n.boot.mu.Lock()
-	defer n.boot.mu.Unlock()
-	if n.boot.b == nil || !n.boot.b.adding() {
+	adding, wait := n.boot.b != nil && n.boot.b.adding(), n.boot.wait
+	n.boot.mu.Unlock()
+	r := n.identity().Replacement
+	returning := r != nil && (adding || r.Reason == removedReason)
+	if e := n.engine.Load(); e != nil {
+		if state := e.self().State; state == topics.NodeJoining || state == topics.NodeMember && returning {
+			return &nodestatus.Join{Percent: e.copied()}
+		}
 		return nil
 	}
-	return &nodestatus.Join{Waiting: n.boot.wait}
+	if adding || returning {
+		return &nodestatus.Join{Waiting: wait}
+	}
+	return nil
 }
 
 // warnOfOtherNodes logs a warning if the file has other nodes than the cluster, whose layout counts.

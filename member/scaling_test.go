@@ -152,6 +152,13 @@ func TestOnlyNodeIsReplacedByAnotherNameAndReturns(t *testing.T) {
 	s.start("n1", "n1")
 	s.await("n1", "/readyz", "waiting to be added")
 	s.apply("n2", "n1", "n2")
+	eventually(t, 20*time.Second, func() bool {
+		code, body := s.request("n1", http.MethodGet, "/v1/status", nil)
+		if strings.Contains(body, `"replacement"`) {
+			t.Fatalf("n1 has lost nothing, but reports %s", body)
+		}
+		return code == http.StatusOK && !strings.Contains(body, `"join"`)
+	})
 	s.awaitStates("n1", "member removed member")
 	s.await("n1", "/topics/t/messages?read=local", "first")
 	eventually(t, 20*time.Second, func() bool {
