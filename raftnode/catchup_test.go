@@ -25,8 +25,8 @@ func TestReadsForFollowersAreLimited(t *testing.T) {
 	}
 }
 
-// A leader that is busy with new entries sends old entries to a learner only slightly faster than
-// it proposes new ones. The learner still catches up.
+// A leader that is busy with new entries limits how much faster it sends old entries to a learner.
+// The learner still gains several megabytes in ten ticks, which are a second by default.
 func TestABusyLeaderThrottlesALearner(t *testing.T) {
 	const size, old = 100_000, 200
 	c := newCatchUp(t, wal.Options{FS: vfstest.NewMem(rand.New(rand.NewPCG(1, 1))), Dir: "wal", Rand: cryptorand.Reader, TailBytes: 1 << 20}, 1, old, size)
@@ -34,7 +34,7 @@ func TestABusyLeaderThrottlesALearner(t *testing.T) {
 	leader.cores[0].proposer = load
 	ticks, total := 0, 0
 	for ; !c.settled(); ticks++ {
-		if ticks > 2*old {
+		if ticks > old*size/(400<<10) {
 			t.Fatalf("the learner has not caught up after %d ticks", ticks)
 		}
 		leader.Want(0, []uint64{1, 2})

@@ -15,7 +15,8 @@ const (
 	// learnerTickBytes is how many bytes each tick adds to pace.learner, the allowance from which a
 	// busy node reads old entries for learners. In addition, each newly proposed entry adds 9/8 of
 	// its size. The allowance thus grows faster than the log, so a learner catches up under any load.
-	learnerTickBytes = 128 << 10
+	// A light but steady load keeps a node busy too, and this is then about the speed of the copy.
+	learnerTickBytes = 1 << 20
 	// learnerBurstBytes limits the unused allowance that a node saves for later.
 	learnerBurstBytes = 2 << 20
 )
