@@ -159,7 +159,7 @@ func (f *fakeController) setReady(status, reason string) {
 }
 
 func (f *fakeController) cluster(name string) object {
-	ready := object{"type": "Ready", "status": f.ready[0], "reason": f.ready[1], "observedGeneration": f.generation}
+	ready := object{"type": "Ready", "status": f.ready[0], "reason": f.ready[1], "observedGeneration": f.generation - f.unobserved}
 	spec, own := f.otherSpecs[name]
 	if !own {
 		spec = f.spec

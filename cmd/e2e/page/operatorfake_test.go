@@ -22,6 +22,7 @@ type fakeOperator struct {
 	spec       v1alpha1.ClusterSpec
 	otherSpecs map[string]v1alpha1.ClusterSpec // by name, for the clusters that do not have spec
 	generation int64
+	unobserved int64 // how many generations the condition Ready is behind
 	rollout    v1alpha1.RolloutStatus
 	conditions []object // all but Ready
 	voters     int      // 0 if all nodes of the spec vote, and no others

@@ -153,13 +153,16 @@ func TestPageFollowsNodesThatComeAndGo(t *testing.T) {
 	}
 	shown(4)
 
-	f.update(func() { f.spec = five; f.addNode("demo", "n5", 4, 5) })
+	f.update(func() { f.spec, f.unobserved = five, 1; f.generation++ })
+	b.AwaitText(".health", "Updating 4/4")
+	f.update(func() { f.unobserved = 0; f.addNode("demo", "n5", 4, 5) })
 	f.setScaling(4, "True", "adding n5")
 	f.change(4, moving("joining", 42, markup))
 	shown(5)
 	b.AwaitText(".health", "Scaling 4/5")
 	b.AwaitTexts(".scaling", "Scaling adding n5", "n5+ Joining 42%", markup)
 	b.Await("the bar shows the progress", "document.querySelector('.scaling progress').value === 42")
+	b.Await("the consoles end inside the window", "document.querySelector('.nodepanel').getBoundingClientRect().bottom <= innerHeight")
 	b.AwaitTexts(browser.Console(5), "Joining 42%", "node runs in demo")
 	b.AwaitText(".card:nth-of-type(5) title", "n5: Joining 42%")
 	b.Size(390, 844)
@@ -174,7 +177,11 @@ func TestPageFollowsNodesThatComeAndGo(t *testing.T) {
 	b.Show("#/operator")
 	b.AwaitTexts(".scaling", "Scaling is blocked removing n5: "+markup, "n5− Leaving", "n4 is behind")
 	b.AwaitText(".comparison tr", "Nodes4 running▲4 ready, 1 leaving")
+	b.AwaitText(".conditions li:has(.tone-bad)", "Scaling False")
 	b.AwaitText(".nodelist tr", "n5Removed− Leaving")
+	if browser.Ask[bool](b, "((e) => (e.firstChild.append('x'.repeat(60)), e.scrollWidth > e.clientWidth))(document.querySelector('.nodelist tbody th'))") {
+		t.Error("a long name does not stay in its cell")
+	}
 	b.Show("#/node/n5")
 	b.Await("a leaving node cannot be stopped or removed", "document.querySelector('.nodehead > .actions')?.textContent === 'KillHold downRestartWhy?Manifest'")
 

@@ -23,11 +23,12 @@ export function ClusterView({ fill }) {
   const consoles = limited ? html`<${AdminOnly} key="consoles" />` : html`<${Consoles} key="consoles" nodes=${all} groups=${groups} fill=${fill} />`;
   const picture = html`<${Picture} key="picture" nodes=${all} groups=${groups} statuses=${said} />`;
   const events = html`<${EventsPanel} key="events" most=${12} open=${showMoment} />`;
+  // In a wide window it takes room from the events, so that the consoles stay in place.
+  const scaling = condition(cluster.value, 'Scaling') && html`<${Later} key="scaling" view="scaling" quiet />`;
   return html`<div class=${fill ? 'view cluster fill' : 'view cluster'}>
     <h1 class="sr">Cluster ${name}</h1>
     ${!fill && html`<div class="strip"><${KafkaAddress} cluster=${cluster.value} /><${Progress} cluster=${cluster.value} /></div>`}
-    ${!fill && condition(cluster.value, 'Scaling') && html`<${Later} view="scaling" quiet />`}
-    ${fill ? [consoles] : oneColumn.value ? [consoles, events, picture] : [picture, events, consoles]}
+    ${fill ? [consoles] : oneColumn.value ? [scaling, consoles, events, picture] : [picture, html`<div key="beside" class="beside">${scaling}${events}</div>`, consoles]}
     ${!fill && html`<${Later} view="shards" quiet nodes=${all} groups=${groups} detailed=${said.size > 0} /><${Later} view="clocks" nodes=${all} statuses=${said} />`}
   </div>`;
 }

@@ -16,6 +16,7 @@ function lookOf({ type, status, reason }) {
     if (reason === 'RolloutStopped') return ['▲', 'bad'];
     return holds || reason === 'RolloutPaused' ? ['◐', 'busy'] : ['●', 'ok'];
   }
+  if (type === 'Scaling') return holds ? ['◐', 'busy'] : ['▲', 'bad'];
   if (type === 'Degraded' || type === 'MixedVersions') return holds ? ['▲', 'busy'] : ['●', 'ok'];
   return holds ? ['●', 'ok'] : ['▲', type === 'QuorumAvailable' ? 'bad' : 'busy'];
 }

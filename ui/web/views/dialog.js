@@ -28,11 +28,12 @@ addEventListener('hashchange', () => (explaining.value = changing.value = null))
 export const explain = (kind, name) => load('why').then(() => (explaining.value = { kind, name }));
 
 /**
- * Opens the dialog that adds or removes a node.
+ * Opens the dialog that adds or removes a node. It also loads the view of the progress, which a quick
+ * change would otherwise outrun.
  * @param {boolean} remove
  * @param {string} [name]
  */
-export const changeNodes = (remove, name) => load('nodeforms').then(() => (changing.value = { remove, name }));
+export const changeNodes = (remove, name) => Promise.all([load('nodeforms'), load('scaling')]).then(() => (changing.value = { remove, name }));
 
 // Dialog is open while it is rendered.
 export function Dialog({ label, onClose, children }) {

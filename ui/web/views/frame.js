@@ -85,6 +85,7 @@ function Health() {
   else if (why === 'NoQuorum' || condition(c, 'QuorumAvailable')?.status === 'False') [sign, tone, word] = ['▲', 'bad', 'No quorum'];
   else if (why === 'Updating') word = why; // nodes are restarted one by one for new settings
   else if (condition(c, 'Scaling')?.status === 'True') word = 'Scaling';
+  else if (condition(c, 'Ready')?.status === 'True') word = 'Updating'; // the status is that of the previous spec
   const past = asOf.value !== null;
   return html`<span class="health">
     ${clusters.value.length > 1

@@ -10,7 +10,7 @@ export function Groups({ nodes, groups, detailed }) {
     <h2 id="groups-h">Catalogue and shards <span class="hint">leaders, and how many entries each follower is behind; click a name to see why</span></h2>
     <div class="scroll" tabindex="0" role="region" aria-labelledby="groups-h">
       <table class="groups" style=${{ '--nodes': ids.length }}>
-        <thead><tr><th scope="col">Name</th><th scope="col">Leader</th><th scope="col" class="n">Term</th><th scope="col" class="n">Commit</th>${ids.map((id) => html`<th scope="col" class="n">${id}</th>`)}</tr></thead>
+        <thead><tr><th scope="col">Name</th><th scope="col">Leader</th><th scope="col" class="n">Term</th><th scope="col" class="n">Commit</th>${ids.map((id) => html`<th scope="col" class="n" title=${id}>${id}</th>`)}</tr></thead>
         <tbody>${groups.map((g) => html`<tr key=${g.id}>
           <th scope="row"><button class="jump" aria-label="Why: ${groupName(g.id)}" onClick=${() => explain('shards', g.id)}>${groupName(g.id)}</button></th>
           <td>${g.leader ? html`<a href=${to('node', g.leader)}>${g.leader}</a>` : html`<span class="tone-bad">▲ none</span>`}</td>

@@ -19,7 +19,7 @@ export function Scaling() {
     const { name } = n.metadata;
     const { state, percent = 0 } = n.status?.membership ?? {};
     return state && html`<li key=${name}>
-      <a href=${to('node', name)}>${name}</a>
+      <a href=${to('node', name)} title=${name}>${name}</a>
       <${Phase} node=${n} />
       ${state === 'joining' ? html`<progress max="100" value=${percent} aria-label="Copied to ${name}" />` : html`<span></span>`}
       <span class="dim">${reason(n)}</span>
