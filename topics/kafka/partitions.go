@@ -8,7 +8,7 @@ import (
 )
 
 // offsetsTopic stands in for Kafka's internal topic, which some clients look for. It has one
-// partition, which is always empty. Its uid is 0, and the leader of the catalogue serves it.
+// partition, which is always empty. Its uid is 0, and it belongs to the catalogue's raft group.
 var offsetsTopic = &topics.Topic{Name: "__consumer_offsets", Partitions: 1, CreatedTS: 1}
 
 // topic returns a topic from this node's copy of the catalogue.
@@ -41,8 +41,9 @@ var errNotLeader = errorf(notLeaderOrFollower, "this node does not lead the part
 
 // lead returns the leader epoch of a partition, or errNotLeader if this node does not serve it.
 func (s *Server) lead(p topics.Stream) (epoch int32, err error) {
-	l := s.backend.Leadership(s.raftGroup(p))
-	if !l.Serving {
+	group := s.raftGroup(p)
+	l := s.backend.Leadership(group)
+	if !l.Serving && (group != backend.Catalogue || !s.confirmer.serves(group)) {
 		return -1, errNotLeader
 	}
 	return int32(l.Term), nil

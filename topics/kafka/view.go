@@ -27,6 +27,13 @@ func (c *conn) view() view {
 		}
 		v.leaders = append(v.leaders, l)
 	}
+	// A leaving node may lead the catalogue long after it has left some shards. Clients need not know
+	// it then, because any leader of a shard can stand in for it.
+	if first := &v.leaders[backend.Catalogue]; slices.ContainsFunc(all, func(b Broker) bool { return b.ID == first.Node && b.Leaving }) {
+		if i := slices.IndexFunc(v.leaders[1:], func(l backend.Leadership) bool { return l.Node != 0 }); i >= 0 {
+			first.Node = v.leaders[1+i].Node
+		}
+	}
 	// If this node knows no leader of the catalogue, it may itself be cut off while the other nodes
 	// are fine. It then lists all nodes as brokers, because clients forget the brokers that are not
 	// listed.
