@@ -50,7 +50,8 @@ type Membership struct {
 type Committed struct {
 	Stream
 	// Offset is the offset of the next message to read. In a GroupChange, the value NoCommit
-	// removes the group's offset for this partition.
+	// removes the group's offset for this partition. Values above math.MaxInt64 stand for negative
+	// offsets; see Position.
 	Offset uint64
 	// LeaderEpoch and Metadata come from the Kafka client. The shard only stores them, so that the
 	// client can read them back.
@@ -64,7 +65,7 @@ const NoCommit = math.MaxUint64
 // GroupChange is the body of a Group command, which changes a consumer group. The command creates
 // the group if it does not exist yet, unless Delete is set.
 type GroupChange struct {
-	Name string
+	Name string // may be empty from KafkaLevel on
 	// Term is the raft term in which the group's coordinator decided on the change. If the command
 	// is written to the log in another term, it is refused with NotCoordinator. Term is 0 if an
 	// operator makes the change. An operator's change is refused with GroupInUse if the group has
@@ -99,9 +100,6 @@ func (c *GroupChange) fields(x *coder) {
 		x.stream(&o.Stream)
 		o.value(x)
 	})
-	if c.Name == "" {
-		x.fail()
-	}
 }
 
 func (m *Membership) fields(x *coder) {
@@ -148,7 +146,11 @@ func (g *consumerGroup) size() int { return 512 + len(g.Data) }
 
 func (b *Broker) changeGroup(e *Entry, c *Command, r *Result) {
 	var f GroupChange
-	if c.read(&f, r) {
+	switch {
+	case !c.read(&f, r):
+	case f.Name == "" && EntryLevel(e.Data) < KafkaLevel:
+		r.Code = Malformed
+	default:
 		r.Code = b.groups.change(&f, e.Term, b.elapsed)
 	}
 }

@@ -50,6 +50,8 @@ func (a *app) subGroup(cmd *cobra.Command, topics, group string, options client.
 	group = v1alpha1.GroupName(group)
 	subscription, err := subscribeTo(topics)
 	switch {
+	case v1alpha1.UnescapeGroupName(group) == "":
+		err = errors.New("--group: the group with the empty name cannot have members")
 	case options.ByTime:
 		err = errors.New("--order time cannot be used with --group, because each member reads only some of the partitions")
 	case options.From.Kind != wire.Unset && options.From.Kind != wire.Earliest:

@@ -101,8 +101,11 @@ type OffsetReset struct {
 
 // EscapeGroupName converts the name that clients use for a group to the name of the group's API
 // object. Clients may use any bytes in a name, so each byte that is not safe in JSON, paths or
-// tables is written as %XX.
+// tables is written as %XX. The empty name is written as %empty.
 func EscapeGroupName(raw string) string {
+	if raw == "" {
+		return emptyGroupName
+	}
 	if raw == "." || raw == ".." {
 		return strings.Repeat("%2E", len(raw))
 	}
@@ -121,11 +124,17 @@ func EscapeGroupName(raw string) string {
 	return b.String()
 }
 
+// emptyGroupName is not the escaped form of any other name, in which two hex digits follow each %.
+const emptyGroupName = "%empty"
+
 var escapedByte = regexp.MustCompile(`%[[:xdigit:]]{2}`)
 
 // UnescapeGroupName reverses EscapeGroupName. If name contains a byte that EscapeGroupName would
 // have escaped, that byte is kept as it is.
 func UnescapeGroupName(name string) string {
+	if name == emptyGroupName {
+		return ""
+	}
 	return escapedByte.ReplaceAllStringFunc(name, func(escaped string) string {
 		c, _ := strconv.ParseUint(escaped[1:], 16, 8) // cannot fail: escapedByte matched two hex digits
 		return string([]byte{byte(c)})
@@ -133,11 +142,16 @@ func UnescapeGroupName(name string) string {
 }
 
 // GroupName converts a group name that a user has typed, with or without escapes, to the name of
-// the group's object.
-func GroupName(typed string) string { return EscapeGroupName(UnescapeGroupName(typed)) }
+// the group's object. An empty string stays empty, which is not a valid name.
+func GroupName(typed string) string {
+	if typed == "" {
+		return ""
+	}
+	return EscapeGroupName(UnescapeGroupName(typed))
+}
 
 func checkGroupName(name string) error {
-	if n := len(UnescapeGroupName(name)); n == 0 || n > MaxGroupNameBytes {
+	if name == "" || len(UnescapeGroupName(name)) > MaxGroupNameBytes {
 		return fmt.Errorf("%q is not a valid group name: use 1 to %d bytes", name, MaxGroupNameBytes)
 	}
 	return nil

@@ -178,7 +178,7 @@ func (s *Server) resetGroup(w http.ResponseWriter, r *http.Request) error {
 	}
 	old := map[topics.Stream]*uint64{}
 	for _, c := range committed {
-		old[c.Stream] = &c.Offset
+		old[c.Stream] = s.position(c)
 	}
 	now, _ := s.backend.Now()
 	change, result := topics.GroupChange{Name: name}, v1alpha1.GroupReset{Created: !exists}

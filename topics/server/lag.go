@@ -125,7 +125,7 @@ func (m *lagMeter) partitions(members []kafka.Member, committed []topics.Committ
 		if t, ok := m.backend.TopicByUID(c.UID); ok {
 			read[t.Name] = t
 			key := namedStream{t.Name, c.Stream}
-			all[key] = v1alpha1.GroupPartition{Member: all[key].Member, Committed: &c.Offset}
+			all[key] = v1alpha1.GroupPartition{Member: all[key].Member, Committed: m.position(c)}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(read)) {
@@ -141,6 +141,15 @@ func (m *lagMeter) partitions(members []kafka.Member, committed []topics.Committ
 		}
 	}
 	return all, len(members)+len(committed) > 0
+}
+
+// position returns the offset of the next message that a group reads after a commit, or nil.
+func (s *Server) position(c topics.Committed) *uint64 {
+	var first uint64
+	if c.ClientOffset() < 0 {
+		first, _, _ = s.backend.Bounds(c.Stream) // 0 after an error, which is not above the first offset
+	}
+	return c.Position(first)
 }
 
 // measure fills in p with the name, the offsets and the lag of partition s. It leaves p.Lag nil if

@@ -52,6 +52,29 @@ func TestLagCountsPartitionsWithoutACommit(t *testing.T) {
 	d.expect("GET /metrics", "", 200, lagMetric+"2\n")
 }
 
+func TestLagAfterANegativeCommit(t *testing.T) {
+	t.Parallel()
+	d := groupDoor(t)
+	d.fake.Trim("t", 0, 1)
+	d.commit(0, topics.StoredOffset(-2))
+	d.expect("GET /v1/groups/g", "", 200, `{"topic":"t","partition":0,"committed":1,"first":1,"next":3,"lag":2,`)
+	d.expect("POST /v1/groups/g/reset?to=latest&dry-run=true", "", 200, `"partition":0,"old":1,"new":3`)
+	d.commit(0, topics.StoredOffset(-1))
+	d.expect("GET /v1/groups/g", "", 200, `{"topic":"t","partition":0,"first":1,"next":3,"lag":2,`)
+	d.expect("POST /v1/groups/g/reset?to=latest&dry-run=true", "", 200, `"partition":0,"new":3`)
+}
+
+func TestGroupWithAnEmptyName(t *testing.T) {
+	t.Parallel()
+	d := groupDoor(t)
+	orders, _ := d.fake.Topic("t")
+	d.fake.ChangeGroup(topics.GroupChange{Offsets: []topics.Committed{{Stream: orders.Stream(0)}}}, func(error) {})
+	d.expect("GET /v1/groups", "", 200, `"name":"%empty"`)
+	d.expect("POST /v1/groups/%25empty/reset?to=latest", "", 200, `"old":0,"new":3`)
+	d.expect("DELETE /v1/groups/%25empty", "", 200, `{}`)
+	d.expect("GET /v1/groups/%25empty", "", 404, `group %empty does not exist`)
+}
+
 func TestLagOfAMemberThatNeverCommits(t *testing.T) {
 	t.Parallel()
 	d := groupDoor(t)
