@@ -52,10 +52,6 @@ var committerSeed = maphash.MakeSeed()
 // commitKeys returns the keys of a request in writers.committers. It returns none for a request that
 // is not a commit.
 func commitKeys(req kmsg.Request) (keys []uint64) {
-	type groupPartition struct {
-		group string
-		partitionKey
-	}
 	if req, ok := req.(*kmsg.OffsetCommitRequest); ok {
 		for _, t := range req.Topics {
 			for _, p := range t.Partitions {

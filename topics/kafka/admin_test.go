@@ -99,7 +99,7 @@ func TestMetadataFollowsTheLeader(t *testing.T) {
 		} {
 			r.set(func(s *nodeState) { s.leader = leader })
 			m := ask[*kmsg.MetadataResponse](c, metadataRequest(false, "orders"))
-			f := ask[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"})
+			f := ask[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: "g"})
 			r.equal("metadata", fmt.Sprintf("%d brokers, controller %d, coordinator %d (%d), %s", len(m.Brokers), m.ControllerID, f.NodeID, f.ErrorCode, show(m.Topics[0].Partitions[0])), want)
 		}
 	})

@@ -2,17 +2,19 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/backend"
 )
 
 func init() {
 	apis[kmsg.DeleteGroups] = api{
-		oldest: 0, newest: 2, need: access.NeedAdmin,
+		oldest: 0, newest: 3, need: access.NeedAdmin,
 		layout:        layout{array(str)},
 		handle:        coordinates((*conn).deleteGroups),
 		dropAbandoned: true,
@@ -51,9 +53,12 @@ func (c *Coordinator) deleteLocked(req *kmsg.DeleteGroupsRequest, reply func(kms
 			finishOne()
 			continue
 		}
+		invited := len(g.invited) > 0 // then the group may exist in memory, but not in the log
 		clear(g.invited)
 		c.o.Backend.ChangeGroup(topics.GroupChange{Name: name, Term: g.term, Delete: true}, func(err error) {
-			out.ErrorCode = c.changeCode(name, err)
+			if !invited || !errors.Is(err, backend.ErrNoGroup) {
+				out.ErrorCode = c.changeCode(name, err)
+			}
 			finishOne()
 		})
 	}

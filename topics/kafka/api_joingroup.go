@@ -14,8 +14,8 @@ import (
 
 func init() {
 	apis[kmsg.JoinGroup] = api{
-		oldest: 0, newest: 7, need: access.NeedAny,
-		layout:        layout{str, i32, i32.since(1), str, str.since(5), str, structs(str, blob)},
+		oldest: 0, newest: 9, need: access.NeedAny,
+		layout:        layout{str, i32, i32.since(1), str, str.since(5), str, structs(str, blob), str.since(8)},
 		handle:        coordinates((*conn).joinGroup),
 		dropAbandoned: true,
 	}
@@ -40,7 +40,7 @@ func (c *Coordinator) joinLocked(req *kmsg.JoinGroupRequest, from Client, reply 
 	resp := req.ResponseKind().(*kmsg.JoinGroupResponse)
 	resp.MemberID = req.MemberID
 	joiner := newMember(req, from)
-	g, code := c.groupLocked(req.Group)
+	g, code := c.namedGroupLocked(req.Group)
 	var old *member
 	if code == none {
 		old, code = g.admit(req, joiner)
@@ -61,6 +61,9 @@ func (c *Coordinator) joinLocked(req *kmsg.JoinGroupRequest, from Client, reply 
 	}
 	g.protocolType = req.ProtocolType
 	if old == nil {
+		if g.state == stateEmpty || g.isGathering() {
+			g.gatherUntil = g.now() + c.o.InitialRebalanceDelay
+		}
 		g.members = append(g.members, joiner)
 		g.rebalance()
 		return
@@ -163,9 +166,15 @@ func (g *group) replace(old, joiner *member, resp *kmsg.JoinGroupResponse, reply
 	joiner.joining = nil
 	g.heard(joiner)
 	g.describeGeneration(resp)
-	// If the restarted member is the group's leader, it must not find out, because it would compute
-	// a new assignment. So the response names the leader by its member id from before the restart.
-	resp.LeaderID, resp.Members = leader, nil
+	// If the restarted member is the group's leader, it must not compute a new assignment. From version
+	// 9 on, the response can tell it so (KIP-814). An older client must not find out that it leads, so
+	// its response names the leader by its member id from before the restart. Such a client does not
+	// watch the topics of the other members for new partitions.
+	if resp.Version >= 9 {
+		resp.SkipAssignment = joiner.id == g.leader
+	} else {
+		resp.LeaderID, resp.Members = leader, nil
+	}
 	g.save()
 	g.saved.then(func(c code) {
 		resp.ErrorCode = c

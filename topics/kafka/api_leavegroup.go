@@ -10,8 +10,8 @@ import (
 
 func init() {
 	apis[kmsg.LeaveGroup] = api{
-		oldest: 0, newest: 4, need: access.NeedAny,
-		layout: layout{str, str.until(2), structs(str, str).since(3)},
+		oldest: 0, newest: 5, need: access.NeedAny,
+		layout: layout{str, str.until(2), structs(str, str, str.since(5)).since(3)},
 		handle: coordinates((*conn).leaveGroup),
 		// No dropAbandoned: clients send this just before they close, and the member id makes it safe.
 	}
@@ -30,7 +30,7 @@ func (c *conn) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) kmsg
 
 func (c *Coordinator) leaveLocked(req *kmsg.LeaveGroupRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.LeaveGroupResponse)
-	g, code := c.groupLocked(req.Group)
+	g, code := c.namedGroupLocked(req.Group)
 	switch {
 	case code != none:
 		resp.ErrorCode = code

@@ -5,7 +5,7 @@ import (
 )
 
 func init() {
-	examples[kmsg.LeaveGroup] = example{versions: "0-4", allowed: "reader", request: func(int16) kmsg.Request {
+	examples[kmsg.LeaveGroup] = example{versions: "0-5", allowed: "reader", request: func(int16) kmsg.Request {
 		return &kmsg.LeaveGroupRequest{Group: "g", MemberID: "m1", Members: []kmsg.LeaveGroupRequestMember{{MemberID: "m1"}}}
 	}}
 }

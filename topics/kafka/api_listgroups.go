@@ -13,8 +13,8 @@ import (
 
 func init() {
 	apis[kmsg.ListGroups] = api{
-		oldest: 0, newest: 4, need: access.NeedAny,
-		layout: layout{array(str).since(4)},
+		oldest: 0, newest: 5, need: access.NeedAny,
+		layout: layout{array(str).since(4), array(str).since(5)},
 		handle: coordinates((*conn).listGroups),
 	}
 }
@@ -50,14 +50,26 @@ func (c *Coordinator) listLocked(req *kmsg.ListGroupsRequest) kmsg.Response {
 		}
 	}
 	maps.Copy(all, c.groups)
-	wanted := map[string]bool{}
-	for _, state := range req.StatesFilter {
-		wanted[strings.ToLower(state)] = true
+	if len(req.TypesFilter) > 0 && !filterSet(req.TypesFilter)[classicGroup] {
+		return resp
 	}
+	wanted := filterSet(req.StatesFilter)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if g := all[name]; len(wanted) == 0 || wanted[strings.ToLower(g.state)] {
-			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: name, ProtocolType: g.protocolType, GroupState: g.state})
+			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: name, ProtocolType: g.protocolType, GroupState: g.state, GroupType: classicGroup})
 		}
 	}
 	return resp
+}
+
+// classicGroup is Kafka's name for the type of all groups here.
+const classicGroup = "classic"
+
+// filterSet returns the words of a filter in lower case, and without surrounding spaces.
+func filterSet(words []string) map[string]bool {
+	set := map[string]bool{}
+	for _, word := range words {
+		set[strings.ToLower(strings.TrimSpace(word))] = true
+	}
+	return set
 }

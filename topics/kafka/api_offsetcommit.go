@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -13,8 +12,9 @@ import (
 
 func init() {
 	apis[kmsg.OffsetCommit] = api{
-		oldest: 2, newest: 8, need: access.NeedRead,
-		layout:        layout{str, i32, str, str.since(7), i64.until(4), structs(str, structs(i32, i64, i32.since(6), str))},
+		oldest: 1, newest: 10, need: access.NeedRead,
+		layout: layout{str, i32, str, str.since(7), i64.since(2).until(4),
+			structs(str.until(9), uuid.since(10), structs(i32, i64, i64.until(1), i32.since(6), str))},
 		handle:        coordinates((*conn).offsetCommit),
 		dropAbandoned: true,
 	}
@@ -23,30 +23,45 @@ func init() {
 func (c *conn) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
 	// The shard needs no confirmation, because a commit is bound to its term.
 	if !c.confirmer.serves(c.groupShard(req.Group)) || !c.confirmAll(ctx, backend.Catalogue) {
-		return &kmsg.OffsetCommitResponse{Version: req.Version, Topics: refuseCommits(req.Topics, notCoordinator)}
+		return &kmsg.OffsetCommitResponse{Version: req.Version, Topics: refuseCommits(notCoordinator, req.Topics...)}
 	}
 	if !c.authorizeGroup(req.Group) {
-		return &kmsg.OffsetCommitResponse{Version: req.Version, Topics: refuseCommits(req.Topics, groupAuthorizationFailed)}
+		return &kmsg.OffsetCommitResponse{Version: req.Version, Topics: refuseCommits(groupAuthorizationFailed, req.Topics...)}
 	}
-	var denied []kmsg.OffsetCommitRequestTopic
-	req.Topics = slices.DeleteFunc(req.Topics, func(want kmsg.OffsetCommitRequestTopic) bool {
-		err := c.authorize(want.Topic)
-		if err != nil {
-			denied = append(denied, want)
+	var allowed []kmsg.OffsetCommitRequestTopic
+	var refused []kmsg.OffsetCommitResponseTopic
+	for _, want := range req.Topics {
+		if failure := c.authorizeOffsets(req.Version, &want.Topic, want.TopicID); failure != none {
+			refused = append(refused, refuseCommits(failure, want)...)
+		} else {
+			allowed = append(allowed, want)
 		}
-		return err != nil
-	})
+	}
+	req.Topics = allowed
 	resp, ok := c.coordinate(ctx, req).(*kmsg.OffsetCommitResponse)
 	if !ok {
 		return nil
 	}
-	resp.Topics = append(resp.Topics, refuseCommits(denied, topicAuthorizationFailed)...)
+	resp.Topics = append(resp.Topics, refused...)
 	return resp
 }
 
-func refuseCommits(wanted []kmsg.OffsetCommitRequestTopic, c code) (refused []kmsg.OffsetCommitResponseTopic) {
+// authorizeOffsets returns an error code unless the client may read a topic of an OffsetCommit or
+// OffsetFetch request. If the request has the topic's id instead of its name, it sets the name.
+func (c *conn) authorizeOffsets(version int16, name *string, id [16]byte) code {
+	if version >= firstIDVersion {
+		t := c.coordinator.topicWithID(id)
+		if t == nil {
+			return unknownTopicID
+		}
+		*name = t.Name
+	}
+	return c.code(c.authorize(*name))
+}
+
+func refuseCommits(c code, wanted ...kmsg.OffsetCommitRequestTopic) (refused []kmsg.OffsetCommitResponseTopic) {
 	for _, want := range wanted {
-		out := kmsg.OffsetCommitResponseTopic{Topic: want.Topic}
+		out := kmsg.OffsetCommitResponseTopic{Topic: want.Topic, TopicID: want.TopicID}
 		for _, p := range want.Partitions {
 			out.Partitions = append(out.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: c})
 		}
@@ -59,15 +74,27 @@ func refuseCommits(wanted []kmsg.OffsetCommitRequestTopic, c code) (refused []km
 func (c *Coordinator) commitLocked(req *kmsg.OffsetCommitRequest, reply func(kmsg.Response)) {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	g, refused := c.groupLocked(req.Group)
+	kafkaRules := levelOf(c.o.Backend) >= topics.KafkaLevel
+	if req.Group == "" && !kafkaRules {
+		c.o.Logger.Warn(`refused a commit without a group id; set group.id in the client, or run "wiberctl rollout finish"`)
+		refused = invalidGroupID
+	}
+	var fenced code
 	if refused == none {
-		refused = g.mayCommit(req)
+		fenced = g.mayCommit(req)
 	}
 	change := topics.GroupChange{Name: req.Group}
 	var accepted []*kmsg.OffsetCommitResponseTopicPartition
 	for _, want := range req.Topics {
 		t, _ := c.o.Backend.Topic(want.Topic)
+		missing := unknownTopicOrPartition
+		if req.Version >= firstIDVersion {
+			if t = c.topicWithID(want.TopicID); t == nil {
+				missing = unknownTopicID
+			}
+		}
 		outs := make([]kmsg.OffsetCommitResponseTopicPartition, len(want.Partitions))
-		resp.Topics = append(resp.Topics, kmsg.OffsetCommitResponseTopic{Topic: want.Topic, Partitions: outs})
+		resp.Topics = append(resp.Topics, kmsg.OffsetCommitResponseTopic{Topic: want.Topic, TopicID: want.TopicID, Partitions: outs})
 		for i, p := range want.Partitions {
 			out := &outs[i]
 			out.Partition = p.Partition
@@ -75,13 +102,15 @@ func (c *Coordinator) commitLocked(req *kmsg.OffsetCommitRequest, reply func(kms
 			case refused != none:
 				out.ErrorCode = refused
 			case err != nil:
-				out.ErrorCode = unknownTopicOrPartition
+				out.ErrorCode = missing
+			case fenced != none:
+				out.ErrorCode = fenced
 			case len(orEmpty(p.Metadata)) > topics.MaxCommitMetadataBytes:
 				out.ErrorCode = offsetMetadataTooLarge
 			default:
 				o := topics.Committed{Stream: stream, Offset: topics.NoCommit, LeaderEpoch: uint32(p.LeaderEpoch), Metadata: orEmpty(p.Metadata)}
-				if p.Offset >= 0 {
-					o.Offset = uint64(p.Offset)
+				if p.Offset >= 0 || kafkaRules { // older programs would report a negative offset as a huge one
+					o.Offset = topics.StoredOffset(p.Offset)
 				}
 				change.Offsets, accepted = append(change.Offsets, o), append(accepted, out)
 			}
@@ -111,8 +140,13 @@ func (c *Coordinator) commitLocked(req *kmsg.OffsetCommitRequest, reply func(kms
 // while a rebalance is being prepared, because that is when they record their progress in the
 // partitions that they give up.
 func (g *group) mayCommit(req *kmsg.OffsetCommitRequest) code {
-	if req.Generation < 0 && len(g.members) == 0 {
+	switch {
+	case req.Generation < 0 && len(g.members) == 0:
 		return none
+	case g.state == stateDead && req.Version >= 9:
+		return groupIDNotFound
+	case g.state == stateDead:
+		return illegalGeneration
 	}
 	_, c := g.current(req.MemberID, req.InstanceID, req.Generation)
 	if c == none && g.state == stateCompleting {

@@ -171,7 +171,7 @@ func TestRequestsWithManyElementsTakeTurns(t *testing.T) {
 	for name, other := range map[string]kmsg.Request{
 		"many elements": &kmsg.DeleteGroupsRequest{Groups: make([]string, 2000)},
 		"all groups":    &kmsg.ListGroupsRequest{},
-		"all offsets":   &kmsg.OffsetFetchRequest{Group: "g"},
+		"all offsets":   &kmsg.OffsetFetchRequest{Version: 7, Group: "g"},
 	} {
 		serve(t, func(r *rig) {
 			consumer, c := r.dial(), r.dial()

@@ -17,7 +17,7 @@ import (
 
 // commitOf returns a commit in partition 0 of "orders" by a client that is not a member.
 func commitOf(offset int64) *kmsg.OffsetCommitRequest {
-	return &kmsg.OffsetCommitRequest{Group: "g", Generation: -1,
+	return &kmsg.OffsetCommitRequest{Version: 8, Group: "g", Generation: -1,
 		Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "orders", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}}}
 }
 
@@ -28,7 +28,7 @@ func (c *client) commit(offset int64) code {
 
 func (c *client) committed() int64 {
 	c.t.Helper()
-	req := &kmsg.OffsetFetchRequest{Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0}}}}
+	req := &kmsg.OffsetFetchRequest{Version: 7, Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0}}}}
 	p := ask[*kmsg.OffsetFetchResponse](c, req).Topics[0].Partitions[0]
 	if p.ErrorCode != none {
 		c.t.Fatalf("OffsetFetch: error %d", p.ErrorCode)

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -78,9 +79,9 @@ func NewCoordinator(o CoordinatorOptions) *Coordinator {
 }
 
 // Handle answers a JoinGroup, SyncGroup, Heartbeat, LeaveGroup, OffsetCommit, OffsetFetch,
-// ListGroups, DescribeGroups or DeleteGroups request. It does not keep req. It calls reply exactly
-// once, from any goroutine, and possibly before it returns. reply must not block or call the
-// Coordinator.
+// OffsetDelete, ListGroups, DescribeGroups or DeleteGroups request. It does not keep req. It calls
+// reply exactly once, from any goroutine, and possibly before it returns. reply must not block or
+// call the Coordinator.
 func (c *Coordinator) Handle(req kmsg.Request, from Client, reply func(kmsg.Response)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,6 +98,8 @@ func (c *Coordinator) Handle(req kmsg.Request, from Client, reply func(kmsg.Resp
 		c.commitLocked(req, reply)
 	case *kmsg.OffsetFetchRequest:
 		reply(c.fetchOffsetsLocked(req))
+	case *kmsg.OffsetDeleteRequest:
+		c.deleteOffsetsLocked(req, reply)
 	case *kmsg.ListGroupsRequest:
 		reply(c.listLocked(req))
 	case *kmsg.DescribeGroupsRequest:
@@ -167,7 +170,7 @@ func (c *Coordinator) followLocked(shard int) (term uint64) {
 // loaded from its stored state. A loaded group is added to c.groups only if it has members. If it
 // has none, the caller must add it when a member joins.
 func (c *Coordinator) groupLocked(name string) (*group, code) {
-	if name == "" || len(name) > topics.MaxGroupNameBytes {
+	if len(name) > topics.MaxGroupNameBytes {
 		return nil, invalidGroupID
 	}
 	term := c.followLocked(topics.GroupShard(name, c.o.Shards))
@@ -189,6 +192,26 @@ func (c *Coordinator) groupLocked(name string) (*group, code) {
 		c.groups[name] = g
 	}
 	return g, none
+}
+
+// namedGroupLocked is groupLocked for requests that concern members. As in Kafka, the group with
+// the empty name can only have offsets.
+func (c *Coordinator) namedGroupLocked(name string) (*group, code) {
+	if name == "" {
+		return nil, invalidGroupID
+	}
+	return c.groupLocked(name)
+}
+
+// firstIDVersion is the version from which OffsetCommit and OffsetFetch name topics by their ids.
+const firstIDVersion = 10
+
+// topicWithID returns the topic that has a Kafka id, or nil. It needs no lock.
+func (c *Coordinator) topicWithID(id [16]byte) *topics.Topic {
+	if t, ok := c.o.Backend.TopicByUID(binary.BigEndian.Uint64(id[8:])); ok && topicID(t) == id {
+		return t
+	}
+	return nil
 }
 
 // changeCode returns the code that a client gets for the outcome of a change to a group.
@@ -225,19 +248,9 @@ func isNewer(id, other string) bool {
 	return len(id) > idSuffixBytes && len(other) > idSuffixBytes && id[len(id)-idSuffixBytes:] > other[len(other)-idSuffixBytes:]
 }
 
-// distinct returns items without repetitions, so that a small request cannot cause a huge response.
-func distinct[T comparable](items []T) []T {
-	seen := map[T]bool{}
-	return slices.DeleteFunc(slices.Clone(items), func(item T) bool {
-		repeated := seen[item]
-		seen[item] = true
-		return repeated
-	})
-}
-
 // memberLocked returns the sender of a request, if it is a member of the current generation.
 func (c *Coordinator) memberLocked(name, id string, instanceID *string, generation int32) (*group, *member, code) {
-	g, code := c.groupLocked(name)
+	g, code := c.namedGroupLocked(name)
 	if code != none {
 		return nil, nil, code
 	}

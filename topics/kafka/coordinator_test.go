@@ -34,6 +34,7 @@ import (
 //	leader 2                      start a new raft term, led by node 2; the coordinator is on node 1
 //	usurp                         start a new raft term without the coordinator knowing it
 //	restart                       replace the coordinator with a new one, in a new raft term
+//	delay 3s                      restart with this InitialRebalanceDelay
 //	drop orders [behind]          delete a topic; with "behind", the node instead acts as if it had
 //	                              not heard of the topic yet
 func TestCoordinator(t *testing.T) {
@@ -51,7 +52,7 @@ type story struct {
 	*node
 	t           *testing.T
 	coordinator *Coordinator
-	now         time.Duration
+	now, delay  time.Duration
 	members     map[string]*storyMember
 	ids         []string // the random parts of member ids, in the order of their appearance
 	unanswered  int
@@ -69,7 +70,8 @@ type storyMember struct {
 var randomPart = regexp.MustCompile(`-[0-9a-f]{24}`)
 
 func (s *story) restart() {
-	s.coordinator = NewCoordinator(CoordinatorOptions{Backend: s.node, Shards: testShards, Mono: func() time.Duration { return s.now }, Logger: slog.New(slog.DiscardHandler)})
+	s.coordinator = NewCoordinator(CoordinatorOptions{Backend: s.node, Shards: testShards, Mono: func() time.Duration { return s.now }, Logger: slog.New(slog.DiscardHandler),
+		InitialRebalanceDelay: s.delay})
 }
 
 func (s *story) run(d *datadriven.TestData) string {
@@ -286,6 +288,9 @@ func (s *story) event(command, subject string) {
 		s.missedTerms++
 	case "restart":
 		s.term++
+		s.restart()
+	case "delay":
+		s.delay = s.duration(subject)
 		s.restart()
 	case "drop":
 		_, s.behind = s.args["behind"]

@@ -59,6 +59,7 @@ const (
 	memberIDRequired          code = 79
 	groupMaxSizeReached       code = 81
 	fencedInstanceID          code = 82
+	groupSubscribedToTopic    code = 86
 	invalidRecord             code = 87
 	unknownTopicID            code = 100
 )

@@ -35,7 +35,10 @@ type group struct {
 	// which it expires.
 	invited  map[string]time.Duration
 	deadline time.Duration // when the current phase of a rebalance times out
-	saved    *outcome      // the result of the last write of the membership to the log
+	// gatherUntil is when the first rebalance of an empty group stops waiting for more members. It is 0
+	// at other times.
+	gatherUntil time.Duration
+	saved       *outcome // the result of the last write of the membership to the log
 }
 
 // member is a member of a group.
@@ -143,7 +146,7 @@ func (g *group) remove(match func(*member) bool) {
 }
 
 // rebalance starts a rebalance, unless the group is already waiting for its members to join again.
-// If all members have joined, it proceeds to the next generation.
+// If all members have joined, and it is not gathering more, it proceeds to the next generation.
 func (g *group) rebalance() {
 	if g.state != statePreparing {
 		g.state, g.deadline = statePreparing, g.now()+g.rebalanceTimeout()
@@ -153,9 +156,15 @@ func (g *group) rebalance() {
 			}
 		}
 	}
-	if g.find(func(m *member) bool { return m.joining == nil }) == nil {
+	if !g.isGathering() && g.find(func(m *member) bool { return m.joining == nil }) == nil {
 		g.nextGeneration()
 	}
+}
+
+// isGathering reports whether the rebalance waits for members that the group does not know yet; see
+// Options.InitialRebalanceDelay.
+func (g *group) isGathering() bool {
+	return len(g.members) > 0 && g.now() < min(g.gatherUntil, g.deadline)
 }
 
 func (g *group) rebalanceTimeout() (longest time.Duration) {
@@ -169,6 +178,7 @@ func (g *group) rebalanceTimeout() (longest time.Duration) {
 // waiting join requests. If the group has members, at least one of them must have joined.
 func (g *group) nextGeneration() {
 	g.generation++
+	g.gatherUntil = 0
 	if len(g.members) == 0 {
 		g.state = stateEmpty
 		g.protocol, g.leader = "", ""
@@ -237,6 +247,9 @@ func (g *group) tick() {
 	now := g.now()
 	maps.DeleteFunc(g.invited, func(_ string, expires time.Duration) bool { return now >= expires })
 	g.remove(func(m *member) bool { return m.joining == nil && m.syncing == nil && now >= m.expires })
+	if g.gatherUntil != 0 {
+		g.rebalance()
+	}
 	if now < g.deadline {
 		return
 	}

@@ -47,6 +47,7 @@ type node struct {
 
 // nodeState is the part of a node that tests read and set.
 type nodeState struct {
+	level       topics.Level
 	leader      int
 	term        uint64 // the latest raft term that the node knows of
 	missedTerms uint64 // the number of later terms that the node does not know of
@@ -60,7 +61,7 @@ type nodeState struct {
 }
 
 func newNode() *node {
-	n := &node{Fake: backendtest.New(), nodeState: nodeState{leader: 1, term: 1}, groups: topics.NewBroker()}
+	n := &node{Fake: backendtest.New(), nodeState: nodeState{level: topics.HighestLevel(), leader: 1, term: 1}, groups: topics.NewBroker()}
 	n.Shards = testShards
 	n.create("orders", 2)
 	return n
@@ -91,6 +92,8 @@ func (n *node) Leadership(uint64) backend.Leadership {
 	s := n.state()
 	return backend.Leadership{Node: s.leader, Term: s.term, Serving: s.leader == 1}
 }
+
+func (n *node) Level() topics.Level { return n.state().level }
 
 func (n *node) Barrier(ctx context.Context, c wire.Consistency, indexes []backend.MinIndex) (uint64, error) {
 	if n.state().unconfirmed {
@@ -207,7 +210,9 @@ func (n *node) apply(r topics.Request) error {
 	defer n.mu.Unlock()
 	n.index++
 	command := topics.Command{Kind: r.Kind, Body: r.Body, Session: topics.ForwardingSession{RaftID: 1, Start: 1}, Sequence: n.index, Stamp: topics.Stamp{TS: n.index}}
-	outcomes, err := n.groups.Apply(topics.Entry{Index: n.index, Term: n.term + n.missedTerms, Data: topics.AppendCommand(nil, command)})
+	data := topics.AppendCommand(nil, command)
+	data[0] = n.level.Formats().Entry
+	outcomes, err := n.groups.Apply(topics.Entry{Index: n.index, Term: n.term + n.missedTerms, Data: data})
 	if err != nil {
 		panic(err)
 	}
@@ -363,8 +368,12 @@ func frame(req kmsg.Request, correlation int32) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, correlation)
 }
 
-// send sends a request. If the request's version is 0, send replaces it with the newest one.
+// send sends a request. If the request's version is 0, send replaces it with the newest one that
+// has the request's fields.
 func (c *client) send(req kmsg.Request) {
+	if find, ok := req.(*kmsg.FindCoordinatorRequest); ok && find.Version == 0 && find.CoordinatorKeys == nil {
+		find.Version = 3
+	}
 	if req.GetVersion() == 0 {
 		req.SetVersion(apis[kmsg.Key(req.Key())].newest)
 	}

@@ -37,7 +37,7 @@ func TestANodeThatIsBehindDoesNotListAllTopics(t *testing.T) {
 func TestAnUnconfirmedCoordinatorReturnsNoOffsets(t *testing.T) {
 	serve(t, func(r *rig) {
 		r.set(func(s *nodeState) { s.unconfirmed = true })
-		req := &kmsg.OffsetFetchRequest{Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0}}}}
+		req := &kmsg.OffsetFetchRequest{Version: 7, Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0}}}}
 		resp := ask[*kmsg.OffsetFetchResponse](r.dial(), req)
 		r.equal("codes", []code{resp.ErrorCode, resp.Topics[0].Partitions[0].ErrorCode}, []code{notCoordinator, notCoordinator})
 	})

@@ -137,14 +137,19 @@ func (o *outcome) result() (c code, done bool) {
 const consumerProtocol = "consumer"
 
 // subscribedTopics returns the sorted topics in a consumer's metadata.
-func subscribedTopics(metadata []byte) (names []string) {
+func subscribedTopics(metadata []byte) []string {
+	names, _ := decodeSubscription(metadata)
+	slices.Sort(names)
+	return names
+}
+
+func decodeSubscription(metadata []byte) (names []string, ok bool) {
 	s := scanner{rest: metadata}
 	s.take(2) // skip the version of the format
 	for n := s.count(s.length(4)); n > 0 && !s.failed; n-- {
 		names = append(names, string(s.string()))
 	}
-	slices.Sort(names)
-	return names
+	return names, !s.failed
 }
 
 // assignedPartitions returns the partitions in a consumer's assignment, by topic. It returns nil if

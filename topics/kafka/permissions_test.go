@@ -123,7 +123,7 @@ func TestListsHaveOnlyReadableTopics(t *testing.T) {
 			return &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}, AllowAutoTopicCreation: true}
 		}
 		commit := func(group string, topics ...string) kmsg.Request {
-			req := &kmsg.OffsetCommitRequest{Group: group, Generation: -1}
+			req := &kmsg.OffsetCommitRequest{Version: 8, Group: group, Generation: -1}
 			for _, name := range topics {
 				req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 77}}})
 			}
@@ -141,10 +141,10 @@ func TestListsHaveOnlyReadableTopics(t *testing.T) {
 			{shop, &kmsg.MetadataRequest{}, "shop", "orders"},
 			{shop, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{TopicID: topicID(orders)}}}, "ErrorCode:29", "orders"},
 			{shop, commit("mine", "orders", "shop"), "{Topic:shop Partitions:[{}]} {Topic:orders Partitions:[{ErrorCode:29}]}", "ErrorCode:30"},
-			{reader, &kmsg.OffsetFetchRequest{Group: "mine"}, "shop", "orders"},
+			{reader, &kmsg.OffsetFetchRequest{Version: 7, Group: "mine"}, "shop", "orders"},
 			{reader, commit("mine", "orders"), "orders", "ErrorCode"},
-			{shop, &kmsg.OffsetFetchRequest{Group: "mine"}, "shop", "orders"},
-			{shop, &kmsg.OffsetFetchRequest{Group: "mine", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0}}}}, "ErrorCode:29", "77"},
+			{shop, &kmsg.OffsetFetchRequest{Version: 7, Group: "mine"}, "shop", "orders"},
+			{shop, &kmsg.OffsetFetchRequest{Version: 7, Group: "mine", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0}}}}, "ErrorCode:29", "77"},
 			{shop, &kmsg.ListGroupsRequest{}, "mine", "idle"},
 		} {
 			if got := x.c.answer(x.req); !strings.Contains(got, x.has) || strings.Contains(got, x.lack) {
