@@ -71,7 +71,7 @@ func (c codec) String() string {
 	return fmt.Sprintf("codec %d", uint8(c))
 }
 
-// All errors about a batch wrap one of these.
+// All errors about a batch, except TimeError, wrap one of these.
 var (
 	// ErrCorrupt means that the bytes are not a complete, intact record batch.
 	ErrCorrupt = errors.New("batch: corrupt record batch")

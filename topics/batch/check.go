@@ -3,6 +3,7 @@ package batch
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 )
 
 // Attribute bits. Check refuses a batch that has any bit set other than the codec bits.
@@ -47,7 +48,16 @@ func CheckMessages(b []byte, recordBytes int) error {
 // count.
 const recordOverhead = 128
 
-func (l limits) check(b []byte) error {
+func (l limits) check(b Batch) error {
+	err := l.checkHeader(b)
+	if err == nil && !b.Compressed() {
+		_, _, err = walk(b[HeaderBytes:], b.Count(), 0, l.recordBytes)
+	}
+	return err
+}
+
+// checkHeader checks everything that does not need the records.
+func (l limits) checkHeader(b []byte) error {
 	if len(b) > l.bytes {
 		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooLarge, len(b), l.bytes)
 	}
@@ -78,7 +88,7 @@ func (l limits) check(b []byte) error {
 		return fmt.Errorf("%w: producer epoch %d with sequence number %d", ErrUnsupported, p.Epoch, p.Sequence)
 	}
 	if h.codec() == uncompressed {
-		return walk(b[HeaderBytes:], count, l.recordBytes)
+		return nil
 	}
 	if each := (len(b) - HeaderBytes) / count; each > l.recordBytes+recordOverhead {
 		return fmt.Errorf("%w: %d compressed bytes per record, the limit is %d", ErrTooLarge, each, l.recordBytes)
@@ -102,33 +112,36 @@ func checkAttributes(a uint16) error {
 	return nil
 }
 
-// walk checks that p contains exactly count records with consecutive offsets.
-func walk(p []byte, count, recordBytes int) error {
+// walk checks that p contains exactly count records with consecutive offsets. It returns the range of
+// their timestamps, given the batch's base timestamp.
+func walk(p []byte, count int, base int64, recordBytes int) (lowest, highest int64, err error) {
+	lowest, highest = math.MaxInt64, math.MinInt64
 	for i := range count {
 		body, rest, err := splitRecord(p)
 		if err != nil {
-			return fmt.Errorf("record %d: %w", i, err)
+			return 0, 0, fmt.Errorf("record %d: %w", i, err)
 		}
 		var r Record
 		size, err := parseRecord(body, &r, false)
 		if err != nil {
-			return fmt.Errorf("record %d: %w", i, err)
+			return 0, 0, fmt.Errorf("record %d: %w", i, err)
 		}
 		if int(r.OffsetDelta) != i {
-			return fmt.Errorf("%w: record %d has offset delta %d", ErrCorrupt, i, r.OffsetDelta)
+			return 0, 0, fmt.Errorf("%w: record %d has offset delta %d", ErrCorrupt, i, r.OffsetDelta)
 		}
 		if size > recordBytes {
-			return fmt.Errorf("%w: record %d has %d bytes, the limit is %d", ErrTooLarge, i, size, recordBytes)
+			return 0, 0, fmt.Errorf("%w: record %d has %d bytes, the limit is %d", ErrTooLarge, i, size, recordBytes)
 		}
 		if size -= len(r.Value); size > MaxRecordBytes { // they must fit into a line of the text protocol
-			return fmt.Errorf("%w: the key and headers of record %d have %d bytes, the limit is %d", ErrTooLarge, i, size, MaxRecordBytes)
+			return 0, 0, fmt.Errorf("%w: the key and headers of record %d have %d bytes, the limit is %d", ErrTooLarge, i, size, MaxRecordBytes)
 		}
+		lowest, highest = min(lowest, base+r.Timestamp), max(highest, base+r.Timestamp)
 		p = rest
 	}
 	if len(p) != 0 {
-		return fmt.Errorf("%w: %d bytes after the last record", ErrCorrupt, len(p))
+		return 0, 0, fmt.Errorf("%w: %d bytes after the last record", ErrCorrupt, len(p))
 	}
-	return nil
+	return lowest, highest, nil
 }
 
 // splitRecord returns the first record, and the bytes after it.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/snappy"
@@ -28,16 +29,31 @@ var (
 type unpacker struct {
 	maxBytes int
 	reserve  func(bytes int) bool // may be nil
+	reuse    *workspace           // may be nil; otherwise small results are valid only until its next use
+	// strict refuses what Go's libraries can read and Kafka's Java client cannot.
+	strict bool
 }
+
+// workspace is the memory for decompressing one batch of up to unreservedBytes.
+type workspace struct {
+	out  [unreservedBytes + 1]byte
+	gzip gzip.Reader
+}
+
+var workspaces = sync.Pool{New: func() any { return new(workspace) }}
 
 func (u unpacker) unpack(c codec, p []byte) (out []byte, err error) {
 	switch c {
 	case codecGzip:
-		z := new(gzip.Reader)
-		out, err = u.stream(z, func() error { return z.Reset(bytes.NewReader(p)) })
+		z, in := u.gzipReader(), new(bytes.Reader)
+		out, err = u.stream(z, func() error { in.Reset(p); return z.Reset(in) })
+		in.Reset(nil) // a pooled z must not keep p in memory
 	case codecSnappy:
 		out, err = u.snappy(p)
 	case codecLZ4:
+		if u.strict && !isKafkaLZ4(p) {
+			return nil, fmt.Errorf("%w: lz4 data that is not a frame of independent blocks", ErrCorrupt)
+		}
 		z := lz4.NewReader(nil)
 		out, err = u.stream(z, func() error { z.Reset(bytes.NewReader(p)); return nil })
 		z.Reset(nil) // gives z's buffer back to the pool of package lz4
@@ -57,7 +73,23 @@ func (u unpacker) unpack(c codec, p []byte) (out []byte, err error) {
 	return out, nil
 }
 
+// isKafkaLZ4 reports whether p starts with the only kind of lz4 frame that the Java client can read.
+func isKafkaLZ4(p []byte) bool {
+	const frameMagic, independentBlocks = "\x04\x22\x4d\x18", 0x20
+	return len(p) > len(frameMagic) && bytes.HasPrefix(p, []byte(frameMagic)) && p[len(frameMagic)]&independentBlocks != 0
+}
+
+func (u unpacker) gzipReader() *gzip.Reader {
+	if u.reuse != nil {
+		return &u.reuse.gzip
+	}
+	return new(gzip.Reader)
+}
+
 func (u unpacker) allocate(n int) ([]byte, error) {
+	if n <= unreservedBytes && u.reuse != nil {
+		return u.reuse.out[:n], nil
+	}
 	if n > unreservedBytes && u.reserve != nil && !u.reserve(n) {
 		return nil, ErrNotReserved
 	}
@@ -71,7 +103,7 @@ func (u unpacker) stream(r io.Reader, rewind func() error) ([]byte, error) {
 		return nil, err
 	}
 	limited := &io.LimitedReader{R: r, N: int64(u.maxBytes) + 1}
-	out, err := io.ReadAll(io.LimitReader(limited, unreservedBytes+1))
+	out, err := u.readStart(limited)
 	if err != nil || len(out) <= unreservedBytes {
 		return out, err
 	}
@@ -92,6 +124,23 @@ func (u unpacker) stream(r io.Reader, rewind func() error) ([]byte, error) {
 	return out, err
 }
 
+// readStart reads r up to its end, but at most one byte more than unreservedBytes.
+func (u unpacker) readStart(r io.Reader) ([]byte, error) {
+	if u.reuse == nil {
+		return io.ReadAll(io.LimitReader(r, unreservedBytes+1))
+	}
+	out := u.reuse.out[:]
+	for n := 0; n < len(out); { // io.ReadFull would report a truncated stream like a short one
+		read, err := r.Read(out[n:])
+		if n += read; err == io.EOF {
+			return out[:n], nil
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
 func (u unpacker) snappy(p []byte) ([]byte, error) {
 	size := 0
 	err := eachSnappyBlock(p, func(block []byte) error {
@@ -108,9 +157,12 @@ func (u unpacker) snappy(p []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	rest := out
+	rest, decode := out, snappy.Decode
+	if u.strict {
+		decode = snappy.DecodeStrict
+	}
 	return out, eachSnappyBlock(p, func(block []byte) error {
-		decoded, err := snappy.Decode(rest, block)
+		decoded, err := decode(rest, block)
 		rest = rest[len(decoded):]
 		return err
 	})

@@ -40,6 +40,8 @@ func (u unpacker) zstd(p []byte) (out []byte, err error) {
 		if out, err = u.allocate(min(most, limit) + 2*zstdBlockBytes); err != nil {
 			return nil, err
 		}
+	} else if u.reuse != nil {
+		out = u.reuse.out[:]
 	}
 	d, _ := zstdDecoders.Get().(*zstdDecoder)
 	if d == nil || d.limit != limit {
