@@ -57,6 +57,32 @@ func (b *Broker) mayStartLate(p *Publish, id batch.Producer) bool {
 	return !p.Follows && (mayBeForgotten || id.Sequence >= earlySequences)
 }
 
+// KafkaProducer is what a partition remembers about an idempotent Kafka producer.
+type KafkaProducer struct {
+	Stream
+	ID           int64
+	Epoch        int16
+	LastSequence int32
+	// HeardTS is about the time of the producer's last batch, in microseconds. It is too late by any
+	// time for which the shard has since been without a leader.
+	HeardTS uint64
+}
+
+// KafkaProducers returns the Kafka producers of the wanted partitions, in no particular order. It
+// takes time in proportion to all producers of the shard.
+func (b *Broker) KafkaProducers(wanted func(Stream) bool) (found []KafkaProducer) {
+	for key, p := range b.batchers.known {
+		if wanted(key.stream) {
+			silence := b.elapsed - min(p.heard, b.elapsed)
+			found = append(found, KafkaProducer{
+				Stream: key.stream, ID: int64(binary.BigEndian.Uint64(key.producer[:])), Epoch: int16(p.epoch), LastSequence: int32(p.last),
+				HeardTS: b.last.TS - min(silence, b.last.TS),
+			})
+		}
+	}
+	return found
+}
+
 // checkBatch decides whether a batch is new, a duplicate, or refused.
 func (t *producerTable) checkBatch(k producerKey, id batch.Producer, count uint32) seqVerdict {
 	p, seq, epoch := t.known[k], uint64(id.Sequence), uint64(id.Epoch)

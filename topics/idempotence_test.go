@@ -128,3 +128,18 @@ func TestEarliestStampAllowsForClientsThatAreAhead(t *testing.T) {
 		}
 	}
 }
+
+func TestKafkaProducersOfAPartition(t *testing.T) {
+	g := newGroup(t)
+	a, b := stream(g.topic("a", nil), 0), stream(g.topic("b", nil), 0)
+	stamp := g.publish(g.idempotent(a, batch.Producer{ID: 7, Epoch: 2}, 3)).TS
+	g.pass(5_000_000)
+	g.publish(g.idempotent(b, batch.Producer{ID: 8}, 1))
+	got := g.broker.KafkaProducers(func(s Stream) bool { return s == a })
+	if len(got) != 1 || got[0].HeardTS/1000 != stamp/1000 {
+		t.Fatalf("%+v, want one producer at %d", got, stamp)
+	}
+	if want := (KafkaProducer{Stream: a, ID: 7, Epoch: 2, LastSequence: 2, HeardTS: got[0].HeardTS}); got[0] != want {
+		t.Errorf("%+v, want %+v", got[0], want)
+	}
+}

@@ -16,6 +16,8 @@ import (
 
 func init() {
 	apis[kmsg.Fetch] = api{
+		// From version 13 on, topics have only ids. A program that gives names to a library which picks
+		// the highest version would stop working, so those versions are not offered.
 		oldest: 4, newest: 12, need: access.NeedRead,
 		layout: layout{i32, i32, i32, i32, i8, i32.since(7), i32.since(7),
 			structs(str, structs(i32, i32.since(9), i64, i32.since(12), i64.since(5), i32)),
@@ -30,6 +32,8 @@ const (
 	maxFetchBytes = 4 << 20
 	// maxFetchWait limits how long a fetch waits for messages.
 	maxFetchWait = time.Minute
+	// measureBytes is how much fetch.measure reads at once. It reserves memory only for a larger batch.
+	measureBytes = 64 << 10
 )
 
 // fetch is a fetch request that is being answered.
@@ -49,13 +53,18 @@ type source struct {
 	offset   int64
 	maxBytes int
 	ready    int // estimated size of the messages from offset onwards, at most maxBytes
-	out      *kmsg.FetchResponseTopicPartition
+	// measured is the real size of the batches from offset up to measuredTo; see fetch.measure.
+	measured   int
+	measuredTo uint64
+	out        *kmsg.FetchResponseTopicPartition
 }
 
 // fetch waits until there are enough messages or the request's time is up, and then responds.
 func (c *conn) fetch(ctx context.Context, h header, req *kmsg.FetchRequest) error {
 	resp := req.ResponseKind().(*kmsg.FetchResponse)
-	if req.SessionID != 0 { // the server does not support Kafka's fetch sessions, so no id is valid
+	// The server creates no fetch sessions. With the epochs 0 and -1, a request lists all its partitions,
+	// and its session id only asks to close that session.
+	if req.SessionID != 0 && req.SessionEpoch != 0 && req.SessionEpoch != -1 {
 		resp.ErrorCode = fetchSessionIDNotFound
 		return c.write(appendResponse(nil, h.correlation, resp), nil)
 	}
@@ -95,9 +104,15 @@ func (c *conn) newFetch(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) *fetch
 			out.Default()
 			out.Partition, out.HighWatermark = p.Partition, -1
 			out.RecordBatches = []byte{} // some clients do not accept null
+			if req.IsolationLevel != 0 {
+				out.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
+			}
 			stream, err := partition(t, p.Partition)
 			if err == nil && requested[stream] {
 				err = errRepeated
+			}
+			if err == nil {
+				err = c.checkEpoch(stream, p.CurrentLeaderEpoch)
 			}
 			if err != nil {
 				f.fail(out, cmp.Or(denied, err))
@@ -138,7 +153,7 @@ func (f *fetch) checkLeases(ctx context.Context) {
 // with many partitions also stops waiting if other requests need its memory. await returns the
 // estimated size of the messages that are ready.
 func (f *fetch) await(ctx context.Context, minBytes int, maxWait time.Duration) (ready int) {
-	if ready = f.poll(ctx); ready >= minBytes || f.failed || maxWait <= 0 {
+	if ready = f.poll(ctx); maxWait <= 0 || f.isDue(ctx, minBytes) {
 		return ready
 	}
 	wakec := make(chan struct{}, 1)
@@ -155,7 +170,7 @@ func (f *fetch) await(ctx context.Context, minBytes int, maxWait time.Duration) 
 		yieldc = ticker.C()
 	}
 	for {
-		if ready = f.poll(ctx); ready >= minBytes || f.failed {
+		if ready = f.poll(ctx); f.isDue(ctx, minBytes) {
 			return ready
 		}
 		for woken := false; !woken; {
@@ -173,6 +188,54 @@ func (f *fetch) await(ctx context.Context, minBytes int, maxWait time.Duration) 
 			}
 		}
 	}
+}
+
+// isDue reports whether the response must be sent, given the last poll.
+func (f *fetch) isDue(ctx context.Context, minBytes int) bool {
+	for i := 0; i < len(f.sources) && minBytes > 0 && !f.failed; i++ {
+		s := &f.sources[i]
+		if s.ready == 0 {
+			continue
+		}
+		if minBytes <= batch.HeaderBytes { // any batch is enough
+			return true
+		}
+		if err := f.measure(ctx, s, minBytes); err != nil {
+			f.fail(s.out, err)
+		}
+		minBytes -= min(s.measured, s.maxBytes)
+	}
+	return minBytes <= 0 || f.failed || len(f.sources) == 0
+}
+
+// measure raises s.measured by the size of new batches, until it has reached "enough" or s.maxBytes. It
+// has to read them, because the index has only the size that they take in the log.
+func (f *fetch) measure(ctx context.Context, s *source, enough int) error {
+	for s.measured < min(enough, s.maxBytes) {
+		from := max(s.measuredTo, uint64(s.offset))
+		if from >= uint64(s.out.HighWatermark) {
+			break
+		}
+		var reserved int64
+		var err error
+		if bytes := f.backend.BytesAt(s.stream, from); bytes > measureBytes {
+			if reserved, err = f.sending.Acquire(ctx, int64(bytes)); err != nil {
+				return err
+			}
+		}
+		batches, err := f.backend.ReadAtMost(s.stream, from, min(enough-s.measured, measureBytes))
+		if f.sending.Release(reserved); err != nil || len(batches) == 0 {
+			return err
+		}
+		if s.measured == 0 { // the first batch is sent whatever its size
+			s.maxBytes = max(s.maxBytes, len(batches[0].Batch))
+		}
+		for i := range batches {
+			s.measured += len(batches[i].Batch)
+		}
+		s.measuredTo = batches[len(batches)-1].Next()
+	}
+	return nil
 }
 
 // poll updates the offsets and errors of all partitions in the response, without reading from the
@@ -248,7 +311,7 @@ func (s *source) setEnd(next uint64) {
 func (f *fetch) size() (bytes int) {
 	for i := 0; i < len(f.sources) && bytes < f.maxBytes; i++ {
 		if s := &f.sources[(f.fetchTurn+i)%len(f.sources)]; s.ready > 0 {
-			bytes += max(min(s.ready, f.maxBytes-bytes), f.backend.BytesAt(s.stream, uint64(s.offset)))
+			bytes += max(min(max(s.ready, s.measured), f.maxBytes-bytes), f.backend.BytesAt(s.stream, uint64(s.offset)))
 		}
 	}
 	return bytes
@@ -261,7 +324,7 @@ func (f *fetch) read() (bytes int) {
 	for i := range f.sources {
 		turn := (f.fetchTurn + i) % len(f.sources)
 		s := &f.sources[turn]
-		if s.ready == 0 {
+		if s.ready == 0 || s.out.ErrorCode != none {
 			continue
 		}
 		room := f.maxBytes - bytes

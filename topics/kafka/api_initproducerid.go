@@ -12,7 +12,7 @@ import (
 
 func init() {
 	apis[kmsg.InitProducerID] = api{
-		oldest: 0, newest: 4, need: access.NeedAny,
+		oldest: 0, newest: 5, need: access.NeedAny,
 		layout: layout{str, i32, i64.since(3), i16.since(3)},
 		handle: responds((*conn).initProducerID),
 	}
@@ -23,8 +23,10 @@ func init() {
 // 10^14.
 func (*conn) initProducerID(_ context.Context, req *kmsg.InitProducerIDRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
-	if req.TransactionalID != nil {
-		resp.ErrorCode, resp.ProducerEpoch = transactionalIDRefused, -1
+	if id := req.TransactionalID; id != nil {
+		if resp.ErrorCode, resp.ProducerEpoch = transactionalIDRefused, -1; *id == "" {
+			resp.ErrorCode = invalidRequest
+		}
 		return resp
 	}
 	var id [8]byte

@@ -5,7 +5,7 @@ import (
 )
 
 func init() {
-	examples[kmsg.InitProducerID] = example{versions: "0-4", allowed: "shop", request: func(int16) kmsg.Request {
+	examples[kmsg.InitProducerID] = example{versions: "0-5", allowed: "shop", request: func(int16) kmsg.Request {
 		return &kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: -1}
 	}}
 }

@@ -10,34 +10,53 @@ import (
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
-	"github.com/wiber/wiber/topics/batch"
 )
 
 func init() {
 	apis[kmsg.ListOffsets] = api{
-		oldest: 1, newest: 6, need: access.NeedRead,
-		layout: layout{i32, i8.since(2), structs(str, structs(i32, i32.since(4), i64))},
+		oldest: 1, newest: 11, need: access.NeedRead,
+		layout: layout{i32, i8.since(2), structs(str, structs(i32, i32.since(4), i64)), i32.since(10)},
 		handle: responds((*conn).listOffsets),
 	}
 }
 
-// A ListOffsets request uses these values instead of a timestamp to ask for a partition's end or
-// its first offset. A DeleteRecords request uses latest instead of an offset to mean the end.
+// A ListOffsets request uses these values instead of a timestamp. A DeleteRecords request uses latest
+// instead of an offset to mean the end.
 const (
-	latest   = -1
-	earliest = -2
+	latest       = -1 // the partition's end
+	earliest     = -2 // its first offset
+	maxTimestamp = -3 // the record with the highest timestamp
+	// These are about Kafka's tiered storage. The answers are those for a topic that does not use it.
+	earliestLocal         = -4
+	latestTiered          = -5
+	earliestPendingUpload = -6
 )
+
+// specialTimes has the version of ListOffsets that has introduced each of the values above.
+var specialTimes = map[int64]int16{latest: 1, earliest: 1, maxTimestamp: 7, earliestLocal: 8, latestTiered: 9, earliestPendingUpload: 11}
 
 func (c *conn) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
-	confirmed := c.confirmPartitions(ctx, req)
+	confirmed := c.confirmPartitions(ctx, func(yield func(string, int32)) {
+		for _, want := range req.Topics {
+			for _, p := range want.Partitions {
+				yield(want.Topic, p.Partition)
+			}
+		}
+	})
 	for _, want := range req.Topics {
 		t, denied := c.authorizedTopic(want.Topic)
 		topic := kmsg.ListOffsetsResponseTopic{Topic: want.Topic}
 		for _, p := range want.Partitions {
-			out := kmsg.NewListOffsetsResponseTopicPartition()
-			out.Partition = p.Partition
-			out.ErrorCode = c.code(cmp.Or(denied, c.listOffset(ctx, t, p.Timestamp, confirmed, &out)))
+			out, found := kmsg.NewListOffsetsResponseTopicPartition(), noRecord
+			led, err := c.confirmedPartition(t, p.Partition, p.CurrentLeaderEpoch, confirmed)
+			if err == nil {
+				found, err = c.listOffset(ctx, led, p.Timestamp, req.Version)
+			}
+			if err == nil && found != noRecord {
+				out.Offset, out.Timestamp, out.LeaderEpoch = found.offset, found.ms, led.epoch
+			}
+			out.Partition, out.ErrorCode = p.Partition, c.code(cmp.Or(denied, err))
 			topic.Partitions = append(topic.Partitions, out)
 		}
 		resp.Topics = append(resp.Topics, topic)
@@ -45,113 +64,56 @@ func (c *conn) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) km
 	return resp
 }
 
-// confirmPartitions confirms the catalogue, and then the raft groups of the request's partitions. It
-// returns the groups that are confirmed.
-func (s *Server) confirmPartitions(ctx context.Context, req *kmsg.ListOffsetsRequest) []uint64 {
+func (s *Server) listOffset(ctx context.Context, p ledPartition, ms int64, version int16) (timedOffset, error) {
+	switch since, known := specialTimes[ms]; {
+	case ms < 0 && (!known || version < since):
+		return noRecord, errorf(unsupportedVersion, "the timestamp %d is not supported in version %d", ms, version)
+	case ms == latest:
+		return timedOffset{int64(p.Next), -1}, nil
+	case ms == earliest, ms == earliestLocal:
+		return timedOffset{int64(p.First), -1}, nil
+	case ms == latestTiered, ms == earliestPendingUpload, p.First == p.Next:
+		return noRecord, nil
+	case ms == maxTimestamp:
+		return s.findHighestTime(ctx, p)
+	}
+	return s.findTime(ctx, p, ms)
+}
+
+// confirmPartitions confirms the catalogue, and then the raft groups of the partitions that the
+// function "each" lists. It returns the groups that are confirmed.
+func (s *Server) confirmPartitions(ctx context.Context, each func(yield func(topic string, number int32))) []uint64 {
 	if !s.confirmer.all(ctx, backend.Catalogue) {
 		return nil
 	}
 	var groups []uint64
-	for _, want := range req.Topics {
-		t, _ := s.topic(want.Topic)
-		for _, p := range want.Partitions {
-			if stream, err := partition(t, p.Partition); err == nil {
-				groups = append(groups, s.raftGroup(stream))
-			}
+	each(func(topic string, number int32) {
+		t, _ := s.topic(topic)
+		if stream, err := partition(t, number); err == nil {
+			groups = append(groups, s.raftGroup(stream))
 		}
-	}
+	})
 	return s.confirmer.groups(ctx, groups...)
 }
 
-func (s *Server) listOffset(ctx context.Context, t *topics.Topic, ms int64, confirmed []uint64, out *kmsg.ListOffsetsResponseTopicPartition) error {
-	stream, err := partition(t, out.Partition)
-	if err != nil {
-		return err
-	}
-	x, epoch, err := s.extent(stream)
-	switch {
-	case err != nil:
-		return err
-	case !slices.Contains(confirmed, s.raftGroup(stream)):
-		return errNotLeader
-	case ms == latest:
-		out.Offset = int64(x.Next)
-	case ms == earliest:
-		out.Offset = int64(x.First)
-	case ms < 0:
-		return errorf(unsupportedVersion, "the timestamp %d is not supported", ms)
-	case x.First < x.Next:
-		out.Offset, out.Timestamp, err = s.findTime(ctx, stream, ms)
-	}
-	if out.Offset >= 0 {
-		out.LeaderEpoch = epoch
-	}
-	return err
+// ledPartition is a partition that this node leads.
+type ledPartition struct {
+	topics.Extent
+	stream topics.Stream
+	epoch  int32
 }
 
-const (
-	// maxSearches limits how many searches by time (see findTime) may run at once.
-	maxSearches = 2
-	// searchBytes is how much a search by time reads at once.
-	searchBytes = 256 << 10
-	// maxUnpackedBytes limits the decompressed size of a batch that a search by time examines.
-	maxUnpackedBytes = 64 << 20
-)
-
-// findTime returns the offset and the timestamp of the first record whose timestamp is ms or later,
-// or -1 for both if there is none. The producer sets these timestamps, but the index has only the
-// stamps that the leader assigned. So the index can only give an offset at which to start, and
-// findTime reads the log from there. Little has to be read unless the producer's timestamps are far
-// from the leader's stamps.
-func (s *Server) findTime(ctx context.Context, p topics.Stream, ms int64) (offset, timestamp int64, err error) {
-	if err := ctx.Err(); err != nil { // earlier searches in the same request have used up the timeout
-		return -1, -1, err
+// confirmedPartition returns a partition of t, whose Extent includes everything that was acknowledged
+// before the call of confirmPartitions that has returned "confirmed". epoch is the client's leader epoch.
+func (s *Server) confirmedPartition(t *topics.Topic, number, epoch int32, confirmed []uint64) (p ledPartition, err error) {
+	if p.stream, err = partition(t, number); err != nil {
+		return p, err
 	}
-	if _, err := s.searches.Acquire(ctx, 1); err != nil {
-		return -1, -1, err
+	if err := s.checkEpoch(p.stream, epoch); err != nil {
+		return p, err
 	}
-	defer s.searches.Release(1)
-	from, err := s.backend.SeekClientTime(p, uint64(ms))
-	for err == nil {
-		var batches []topics.StoredBatch
-		if batches, err = s.backend.Read(p, from, searchBytes); len(batches) == 0 {
-			break
-		}
-		for i := range batches {
-			b := &batches[i]
-			if offset, timestamp, ok, err := s.firstAtTime(ctx, b, from, ms); err != nil {
-				return -1, -1, err
-			} else if ok {
-				return offset, timestamp, nil
-			}
-		}
-		from, err = batches[len(batches)-1].Next(), ctx.Err()
+	if p.Extent, p.epoch, err = s.extent(p.stream); err == nil && !slices.Contains(confirmed, s.raftGroup(p.stream)) {
+		err = errNotLeader
 	}
-	return -1, -1, err
-}
-
-// firstAtTime finds the first record in the batch whose offset is at least "from" and whose
-// timestamp is at least ms. If the records cannot be decoded, it uses the batch's header instead:
-// it returns the batch's first offset (or "from", if that is higher) and the batch's highest
-// timestamp.
-func (s *Server) firstAtTime(ctx context.Context, b *topics.StoredBatch, from uint64, ms int64) (offset, timestamp int64, ok bool, err error) {
-	records := batch.Batch(b.Batch)
-	if records.Before(ms) {
-		return 0, 0, false, nil
-	}
-	memory := s.sending.NewLease()
-	defer memory.Release()
-	it := batch.IterateReserved(records, maxUnpackedBytes, func(bytes int) bool {
-		if err = memory.Grow(ctx, int64(len(records)+bytes)); err == nil {
-			s.sending.MakeRoom(bytes)
-		}
-		return err == nil
-	})
-	for it.Next() {
-		r := it.Record()
-		if at := b.Base + uint64(r.OffsetDelta); at >= from && r.Timestamp >= ms {
-			return int64(at), r.Timestamp, true, nil
-		}
-	}
-	return int64(max(b.Base, from)), records.MaxTimestamp(), it.Err() != nil, err
+	return p, err
 }

@@ -5,7 +5,7 @@ import (
 )
 
 func init() {
-	examples[kmsg.ListOffsets] = example{versions: "1-6", allowed: "reader", request: func(int16) kmsg.Request {
+	examples[kmsg.ListOffsets] = example{versions: "1-11", allowed: "reader", request: func(int16) kmsg.Request {
 		return listOffsetsRequest("orders", 1500)
 	}}
 }

@@ -21,8 +21,9 @@ import (
 func init() {
 	apis[kmsg.Produce] = api{
 		// Versions below 3 are always refused. They are listed because the client library librdkafka
-		// silently stops compressing if the server does not offer version 0.
-		oldest: 0, newest: 9, need: access.NeedWrite,
+		// silently stops compressing if the server does not offer version 0. Version 13 is left out
+		// for the same reason as that of Fetch.
+		oldest: 0, newest: 12, need: access.NeedWrite,
 		layout:    layout{str.since(3), i16, i32, structs(str, structs(i32, blob))},
 		handle:    writes((*conn).produce),
 		pipelined: true,
@@ -47,6 +48,7 @@ const produceOverhead, topicOverhead = 1 << 10, 128
 // produceReply is the response to a produce request whose batches are being stored.
 type produceReply struct {
 	resp        *kmsg.ProduceResponse
+	publishes   []publish
 	correlation uint32
 	silent      bool          // acks=0: the client wants no response
 	since       time.Duration // when the request arrived
@@ -82,7 +84,8 @@ func (c *conn) produce(ctx context.Context, h header, req *kmsg.ProduceRequest) 
 	c.arrived()
 	r.pending.Store(int32(batches) + 1)
 	r.resp.Topics = make([]kmsg.ProduceResponseTopic, len(req.Topics))
-	publishes := make([]publish, batches)
+	r.publishes = make([]publish, batches)
+	publishes := r.publishes
 	for i, want := range req.Topics {
 		out := &r.resp.Topics[i]
 		out.Topic, out.Partitions = want.Topic, make([]kmsg.ProduceResponseTopicPartition, len(want.Partitions))
@@ -92,7 +95,7 @@ func (c *conn) produce(ctx context.Context, h header, req *kmsg.ProduceRequest) 
 			out.Partitions[j].Partition = part.Partition
 			p := &publishes[0]
 			*p = publish{c: c, reply: r, out: &out.Partitions[j], key: partitionKey{want.Topic, part.Partition}}
-			if err := p.submit(req, t, part.Records); err != nil {
+			if err := p.submit(ctx, req, t, part.Records); err != nil {
 				p.Complete(wire.Receipt{}, cmp.Or(denied, err))
 			}
 			publishes = publishes[1:]
@@ -111,6 +114,7 @@ type publish struct {
 	reply    *produceReply
 	out      *kmsg.ProduceResponseTopicPartition
 	key      partitionKey
+	stream   topics.Stream
 	producer batch.Producer
 	tracked  bool // true if the batch has a producer id; firstBatches tracks such batches
 	messages int
@@ -118,7 +122,7 @@ type publish struct {
 }
 
 // submit checks a batch and passes it to the backend. t is nil if the topic does not exist.
-func (p *publish) submit(req *kmsg.ProduceRequest, t *topics.Topic, records batch.Batch) error {
+func (p *publish) submit(ctx context.Context, req *kmsg.ProduceRequest, t *topics.Topic, records batch.Batch) error {
 	c := p.c
 	p.messages = 1
 	if records.Whole() {
@@ -128,6 +132,7 @@ func (p *publish) submit(req *kmsg.ProduceRequest, t *topics.Topic, records batc
 		}
 	}
 	stream, err := partition(t, p.key.partition)
+	p.stream = stream
 	switch {
 	case req.Version < 3:
 		return errorf(unsupportedVersion, "only record batches of version 2 are supported: use a client for Kafka 0.11 or later")
@@ -151,11 +156,11 @@ func (p *publish) submit(req *kmsg.ProduceRequest, t *topics.Topic, records batc
 			return errNotLeader
 		}
 	}
-	if err := batch.CheckMessages(records, int(t.Spec.MaxMessageBytes)); err != nil {
-		return err
-	}
 	if first, _, err := c.backend.Bounds(stream); err == nil {
 		p.out.LogStartOffset = int64(first)
+	}
+	if err := p.admit(ctx, t, records); err != nil {
+		return err
 	}
 	p.Publish = backend.Publish{
 		Topic: t.Name, UID: t.UID, Partition: stream.Partition, Batch: records, ClientTime: true, Follows: p.Follows, Done: p,
@@ -241,6 +246,7 @@ func (c *conn) writeLoop(ctx context.Context) {
 		reserved += r.reserved
 		count++
 		if !r.silent {
+			c.redirectProducer(r)
 			out = appendResponse(out, r.correlation, r.resp)
 		} else if reason := firstError(r.resp); reason != nil {
 			// A batch with acks=0 was refused. Like Kafka, close the connection, because there is
@@ -253,6 +259,17 @@ func (c *conn) writeLoop(ctx context.Context) {
 			flush()
 		}
 	}
+}
+
+// redirectProducer names the leaders of the partitions that this node does not lead.
+func (c *conn) redirectProducer(r *produceReply) {
+	var to redirects
+	for i := range r.publishes {
+		if p := &r.publishes[i]; p.out.ErrorCode == notLeaderOrFollower && r.resp.Version >= 10 {
+			p.out.CurrentLeader.LeaderID, p.out.CurrentLeader.LeaderEpoch = c.redirect(&to, p.stream)
+		}
+	}
+	r.resp.Brokers = to.named
 }
 
 // firstError returns the error message of the first batch that has failed, or nil if none has.

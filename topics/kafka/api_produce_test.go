@@ -5,7 +5,7 @@ import (
 )
 
 func init() {
-	examples[kmsg.Produce] = example{versions: "0-9", allowed: "billing", request: func(int16) kmsg.Request {
+	examples[kmsg.Produce] = example{versions: "0-12", allowed: "billing", request: func(int16) kmsg.Request {
 		return produceRequest("orders", 0, records(3, 3000))
 	}}
 }

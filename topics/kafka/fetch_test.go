@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/topics/backend"
+	"github.com/wiber/wiber/topics/batch"
 	"github.com/wiber/wiber/topics/wire"
 )
 
@@ -143,7 +144,7 @@ func TestFetchErrors(t *testing.T) {
 		c := r.dial()
 		r.equal("an unknown partition", c.fetch(fetchRequest(0, 0, 2)), "[] error 3 after 0s")
 		r.equal("a negative offset", c.fetch(fetchRequest(-1, 0)), "error 1 after 0s")
-		r.equal("a session", ask[*kmsg.FetchResponse](c, &kmsg.FetchRequest{SessionID: 5}).ErrorCode, fetchSessionIDNotFound)
+		r.equal("a session", ask[*kmsg.FetchResponse](c, &kmsg.FetchRequest{SessionID: 5, SessionEpoch: 1}).ErrorCode, fetchSessionIDNotFound)
 		c.send(fetchRequest(0, 0))
 		c.silent()
 		r.set(func(s *nodeState) { s.leader = 2 })
@@ -193,7 +194,8 @@ func TestListOffsetsWithUnorderedTimestamps(t *testing.T) {
 		r.Append("orders", 0, records(searchBytes, 200))
 		r.Append("orders", 0, records(1, 400, 900, 600))
 		for ms, want := range map[int64]string{
-			earliest: "0 at -1", latest: "7 at -1", -3: "error 35",
+			earliest: "0 at -1", latest: "7 at -1", -7: "error 35",
+			maxTimestamp: "5 at 900", earliestLocal: "0 at -1", latestTiered: "-1 at -1", earliestPendingUpload: "-1 at -1",
 			0: "0 at 300", 200: "0 at 300", 301: "2 at 500", 500: "2 at 500", 600: "5 at 900", 901: "-1 at -1",
 		} {
 			r.equal(fmt.Sprint("time ", ms), c.listOffset("orders", ms), want)
@@ -234,5 +236,105 @@ func TestDeleteRecordsInsideABatch(t *testing.T) {
 		r.equal("a deleted offset", c.fetch(fetchRequest(1, 0)), "error 1 after 0s")
 		r.equal("the first offset", c.fetch(fetchRequest(2, 0)), "[0] after 0s")
 		r.equal("everything", remove("orders", latest), "{LowWatermark:3}")
+	})
+}
+
+func TestFullFetchIgnoresItsSession(t *testing.T) {
+	serve(t, func(r *rig) {
+		r.Append("orders", 0, records(1, 1))
+		for _, epoch := range []int32{-1, 0} {
+			req := fetchRequest(0, 0)
+			req.SessionID, req.SessionEpoch = -1, epoch
+			resp := ask[*kmsg.FetchResponse](r.dial(), req)
+			r.equal("code, session, topics", []any{resp.ErrorCode, resp.SessionID, len(resp.Topics)}, "[0 0 1]")
+		}
+	})
+}
+
+func TestFetchCountsTheRealSizeForItsMinimum(t *testing.T) {
+	small, large := int32(len(records(1, 1))), int32(len(records(2*measureBytes, 1)))
+	serve(t, func(r *rig) {
+		for partition, sizes := range [][]int{{2 * measureBytes, 1, 1}, {1, 1, 2 * measureBytes}} {
+			for _, size := range sizes {
+				r.Append("orders", uint32(partition), records(size, 1))
+			}
+		}
+		c := r.dial()
+		for _, x := range []struct {
+			offset      int64
+			partitions  []int32
+			least, each int32
+			want        string
+		}{
+			{1, []int32{0}, 2 * small, 1 << 20, "[1 2] after 0s"},
+			{1, []int32{0}, 2*small + 1, 1 << 20, "[1 2] after 5s"},
+			{2, []int32{1}, large, 1 << 20, "[2] after 0s"},
+			{2, []int32{1}, large + 1, 1 << 20, "[2] after 5s"},
+			{2, []int32{0, 1}, small + large, 1 << 20, "[2] [2] after 0s"},
+			{2, []int32{0, 1}, small + large + 1, 1 << 20, "[2] [2] after 5s"},
+			// A partition counts up to its limit, or with its first batch.
+			{1, []int32{0}, 2 * small, small, "[1] after 5s"},
+			{2, []int32{1}, large, small, "[2] after 0s"},
+			{0, nil, 1, 1, "after 0s"},
+		} {
+			req := fetchRequest(x.offset, x.partitions...)
+			req.MinBytes = x.least
+			for i := range x.partitions {
+				req.Topics[0].Partitions[i].PartitionMaxBytes = x.each
+			}
+			r.equal(fmt.Sprint(x), c.fetch(req), x.want)
+		}
+	})
+}
+
+func TestOldAndFutureLeaderEpochs(t *testing.T) {
+	serve(t, func(r *rig) {
+		c := r.dial()
+		for _, x := range []struct {
+			leader int
+			epoch  int32
+			want   code
+		}{{1, 5, 0}, {1, -1, 0}, {1, 0, 0}, {1, 4, 74}, {1, 6, 75}, {2, 4, 74}, {2, 5, 6}, {2, 6, 75}} {
+			r.set(func(s *nodeState) { s.leader, s.term = x.leader, 5 })
+			fetch, list := fetchRequest(0, 0), listOffsetsRequest("orders", latest)
+			fetch.Topics[0].Partitions[0].CurrentLeaderEpoch, list.Topics[0].Partitions[0].CurrentLeaderEpoch = x.epoch, x.epoch
+			r.equal(fmt.Sprint("Fetch, ListOffsets and OffsetForLeaderEpoch with ", x), []code{
+				ask[*kmsg.FetchResponse](c, fetch).Topics[0].Partitions[0].ErrorCode,
+				ask[*kmsg.ListOffsetsResponse](c, list).Topics[0].Partitions[0].ErrorCode,
+				c.endOfEpoch(x.epoch, 1).ErrorCode,
+			}, []code{x.want, x.want, x.want})
+		}
+	})
+}
+
+func TestSearchByTimeIgnoresAWrongHeader(t *testing.T) {
+	serve(t, func(r *rig) {
+		c := r.dial()
+		for i, b := range []batch.Batch{records(100, 100, 200), batch.Compress(records(100, 100, 300))} {
+			binary.BigEndian.PutUint64(b[35:], 100) // the highest timestamp
+			b.SetProducer(batch.Producer{ID: -1})   // sets the checksum
+			c.send(produceRequest("orders", 0, b))
+			c.produced()
+			r.equal("found", c.listOffset("orders", int64(150+100*i)), []string{"1 at 200", "3 at 300"}[i])
+		}
+	})
+}
+
+func TestListOffsetsFindsTheHighestTimestamp(t *testing.T) {
+	serve(t, func(r *rig) {
+		c := r.dial()
+		r.equal("an empty partition", c.listOffset("orders", maxTimestamp), "-1 at -1")
+		r.Append("orders", 0, records(1, -1))
+		r.equal("no timestamps", c.listOffset("orders", maxTimestamp), "-1 at -1")
+		r.Append("orders", 0, batch.Compress(records(100, 100, 900, 900, 200)))
+		r.Append("orders", 0, records(1, 300, 900))
+		r.equal("the first of several", c.listOffset("orders", maxTimestamp), "2 at 900")
+		r.Trim("orders", 0, 3)
+		r.equal("inside a trimmed batch", c.listOffset("orders", maxTimestamp), "3 at 900")
+		r.Append("orders", 0, records(1, 901))
+		r.equal("the last record", c.listOffset("orders", maxTimestamp), "7 at 901")
+		req := listOffsetsRequest("orders", maxTimestamp)
+		req.Version = 6
+		r.equal("version 6", ask[*kmsg.ListOffsetsResponse](c, req).Topics[0].Partitions[0].ErrorCode, unsupportedVersion)
 	})
 }

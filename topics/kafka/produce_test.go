@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -60,9 +61,9 @@ func TestProduceErrors(t *testing.T) {
 		want    code
 	}{
 		"wrong checksum":    {flipped(66, 1, false), nil, 2},
-		"wrong count":       {flipped(60, 2, true), nil, 2},
-		"no batch":          {produceRequest("orders", 0, nil), nil, 2},
-		"two batches":       {produceRequest("orders", 0, append(records(1, 1), records(1, 1)...)), nil, 2},
+		"wrong count":       {flipped(60, 2, true), nil, 87},
+		"no batch":          {produceRequest("orders", 0, nil), nil, 87},
+		"two batches":       {produceRequest("orders", 0, append(records(1, 1), records(1, 1)...)), nil, 87},
 		"unknown topic":     {produceRequest("missing", 0, records(1, 1)), nil, 3},
 		"unknown partition": {produceRequest("orders", 2, records(1, 1)), nil, 3},
 		"partition -1":      {produceRequest("orders", -1, records(1, 1)), nil, 3},
@@ -77,6 +78,15 @@ func TestProduceErrors(t *testing.T) {
 		"gap":               {good(), wire.GapError(3, 1), 45},
 		"old epoch":         {good(), wire.FencedError("p"), 47},
 		"disk":              {good(), errors.New("broken"), 56},
+		"magic 3":           {flipped(16, 1, true), nil, 2},
+		"a tiny length":     {flipped(11, 0x38, true), nil, 2},
+		"a long length":     {flipped(10, 1, true), nil, 87},
+		"a wrong record":    {flipped(61, 2, true), nil, 87},
+		"not gzip":          {flipped(22, 1, true), nil, 87},
+		"not snappy":        {flipped(22, 2, true), nil, 87},
+		"not lz4":           {flipped(22, 3, true), nil, 87},
+		"not zstd":          {flipped(22, 4, true), nil, 87},
+		"in a transaction":  {flipped(22, 0x10, true), nil, 53},
 		"magic 1":           {flipped(16, 3, true), nil, 87},
 		"control batch":     {flipped(22, 0x20, true), nil, 87},
 	} {
@@ -202,7 +212,41 @@ func TestProducerIDs(t *testing.T) {
 		if a.ProducerID < 0 || b.ProducerID < 0 || a.ProducerID == b.ProducerID || a.ProducerEpoch != 0 {
 			t.Errorf("%s and %s", show(a), show(b))
 		}
+		r.equal("an empty transactional id", ask[*kmsg.InitProducerIDResponse](c, &kmsg.InitProducerIDRequest{TransactionalID: new("")}).ErrorCode, invalidRequest)
 		r.equal("transactional id", ask[*kmsg.InitProducerIDResponse](c, &kmsg.InitProducerIDRequest{TransactionalID: new("t")}).ErrorCode, transactionalIDRefused)
 		r.equal("transaction coordinator", ask[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{CoordinatorType: 1}).ErrorCode, transactionalIDRefused)
+	})
+}
+
+func TestCompressedBatchWaitsForMemory(t *testing.T) {
+	serve(t, func(r *rig) {
+		half, _ := r.sending.Acquire(t.Context(), testBudget/2)
+		c := r.dial()
+		c.send(produceRequest("orders", 0, batch.Compress(records(3<<20, 1))))
+		synctest.Wait()
+		r.equal("waits for memory", r.sending.Wanted(), true)
+		r.sending.Release(half)
+		r.equal("code and end", []any{c.produced().ErrorCode, r.end(0)}, "[0 1]")
+	})
+}
+
+func TestProducerIsSentToTheLeader(t *testing.T) {
+	serve(t, func(r *rig) {
+		c := r.dial()
+		redirect := func(version int16) string {
+			req := produceRequest("orders", 0, records(1, 1))
+			req.Version = version
+			resp := ask[*kmsg.ProduceResponse](c, req)
+			p := resp.Topics[0].Partitions[0]
+			return fmt.Sprint(p.ErrorCode, " ", show(p.CurrentLeader), " ", show(resp.Brokers))
+		}
+		const nowhere = "6 {LeaderID:-1 LeaderEpoch:-1} []"
+		r.set(func(s *nodeState) { s.leader, s.term = 2, 7 })
+		r.equal("version 10", redirect(10), "6 {LeaderID:2 LeaderEpoch:7} [{NodeID:2 Host:n2 Port:9402}]")
+		r.equal("version 9", redirect(9), nowhere)
+		r.set(func(s *nodeState) { s.leader = 0 })
+		r.equal("no leader", redirect(10), nowhere)
+		r.set(func(s *nodeState) { s.leader, s.refusal = 1, backend.ErrNotLeader })
+		r.equal("this node in a later term", redirect(10), nowhere)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -107,13 +108,14 @@ type Server struct {
 
 	requests, arriving, sending *web.Budget
 	decoded                     *web.Budget // memory for the structs of requests and responses; see conn.reserveElements
+	unpackers                   *web.Budget // limits how many batches of producers are decompressed at once
 	searches                    *web.Budget // limits the concurrent searches by time, because each may decompress a batch
 }
 
 // New returns a Server. Serve starts it.
 func New(o Options) *Server {
 	s := &Server{o: o, backend: o.Backend, log: loglimit.New(o.Logger), groupsc: make(chan struct{}, 1)}
-	s.searches = web.NewBudget(maxSearches)
+	s.searches, s.unpackers = web.NewBudget(maxSearches), web.NewBudget(runtime.GOMAXPROCS(0))
 	s.requests, s.arriving, s.sending = o.Shared.Budgets()
 	s.decoded = web.NewBudget(int(s.requests.Total() / 4))
 	s.confirmer = newConfirmer(o)
