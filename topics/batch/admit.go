@@ -106,6 +106,3 @@ func (b Batch) Damaged() bool {
 
 // Transactional reports whether the batch belongs to a transaction.
 func (b Batch) Transactional() bool { return b.attributes()&attrTransactional != 0 }
-
-// Zstd reports whether the records are compressed with zstd, which older Kafka clients lack.
-func (b Batch) Zstd() bool { return b.codec() == codecZstd }
