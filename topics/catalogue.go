@@ -29,6 +29,8 @@ type Catalogue struct {
 	settled int
 	grown   []uint64       // uids of topics that got more partitions; see the type "earlier"
 	changed []*topicRecord // the records created or changed since the last checkpoint
+
+	withheld withheldNames
 }
 
 // topicRecord is a topic. To change a topic, its record is replaced by a copy, because a
@@ -186,6 +188,7 @@ func (c *Catalogue) create(t TopicChange, ts uint64) *topicRecord {
 		settings: newSettings(t.Spec, t.Annotations), partitions: t.Spec.Partitions, window: t.Spec.DedupWindowUS,
 	}
 	c.nextUID++
+	c.withheld.remove(t.Name)
 	c.insert(rec)
 	c.changed = append(c.changed, rec)
 	return rec

@@ -13,6 +13,7 @@ func (c *Catalogue) Checkpoint() *Checkpoint {
 	if c.layout.Revision > 0 {
 		p.add(stateLayout, &c.layout)
 	}
+	c.withheld.checkpoint(p)
 	changed := c.changed
 	c.changed = nil
 	p.deferred = append(p.deferred, func() {
@@ -71,8 +72,12 @@ func (c *Catalogue) sortPending() {
 }
 
 func (c *Catalogue) restoreRecord(r *restoring) {
-	if r.kind == stateLayout {
+	switch r.kind {
+	case stateLayout:
 		r.read(&c.layout)
+		return
+	case stateWithheld:
+		r.read(&c.withheld)
 		return
 	}
 	t := &topicRecord{settings: &settings{}}

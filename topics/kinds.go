@@ -33,6 +33,7 @@ const (
 	KindMoved   Kind = 27
 
 	KindRecovered Kind = 28
+	KindWithhold  Kind = 29
 )
 
 // kindRules says how the commands of one kind are written and applied.
@@ -83,6 +84,7 @@ var kindTable = [256]kindRules{
 	KindPlace:     {level: LayoutLevel, catalogue: (*Catalogue).place},
 	KindMoved:     {level: LayoutLevel, catalogue: (*Catalogue).moved},
 	KindRecovered: {level: LayoutLevel, catalogue: (*Catalogue).recover},
+	KindWithhold:  {level: KafkaLevel, catalogue: (*Catalogue).withhold},
 }
 
 // Level returns the lowest level at which commands of this kind exist.

@@ -28,8 +28,9 @@ const (
 	stateAssigned  = 15
 	stateLayout    = 16
 	stateDrops     = 17
+	stateWithheld  = 18
 
-	stateKinds = 18 // above all kinds
+	stateKinds = 19 // above all kinds
 )
 
 // resultKeyBytes is the size of the key of a stateResult.
