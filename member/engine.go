@@ -89,6 +89,8 @@ type EngineConfig struct {
 	Nodes            []v1alpha1.NodeSpec
 	DedupIDs         uint64
 	AutoCreateTopics bool
+	// AutoCreatePartitions is the number of partitions of such a topic. Default: 1.
+	AutoCreatePartitions int
 	// Retention applies to topics that set no limits of their own.
 	Retention topics.Retention
 	// ScrubInterval is how long Scrub takes to read all files once. Zero disables scrubbing.
@@ -139,7 +141,8 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 	if err := e.groups.Start(e.starts.inLog); err != nil {
 		return nil, err
 	}
-	e.cat = catalogue.New(e.groups, catalogue.Options{Cluster: m.Cluster, AutoCreateTopics: c.AutoCreateTopics, Retention: c.Retention, Wake: c.Wake})
+	e.cat = catalogue.New(e.groups, catalogue.Options{Cluster: m.Cluster, AutoCreateTopics: c.AutoCreateTopics, AutoCreatePartitions: c.AutoCreatePartitions,
+		Retention: c.Retention, Wake: c.Wake})
 	e.expired = e.cat.FeedVersion()
 	e.publisher = publisher{groups: e.groups, cat: e.cat, reference: c.Reference, mono: c.Mono}
 	get := e.groups.Get

@@ -432,7 +432,7 @@ func (n *node) run(ctx context.Context) (err error) {
 	kafkaServer := kafka.New(kafka.Options{
 		Backend: nodeBackend{e, n}, Shared: srv, Clock: n.clock, Logger: n.log, Guard: n.guard, MaxConnections: kafkas,
 		ClusterID: e.member.ClusterID, Node: int(raftnode.NodeOf(e.id)), Shards: e.layout().Shards(), Retention: n.o.Cluster.Spec.Retention,
-		NoAutoCreate: !n.o.Cluster.Spec.AutoCreateTopics,
+		NoAutoCreate: !n.o.Cluster.Spec.AutoCreateTopics, InitialRebalanceDelay: n.o.Cluster.Spec.InitialRebalanceDelay.Duration(),
 	})
 	served, kafkaServed := make(chan struct{}), make(chan struct{})
 	start(func() error {
@@ -511,7 +511,7 @@ func (n *node) startEngine() (err error) {
 		Mono: n.clock.Mono, Wake: n.inbox.wake, WakeSettle: n.wakeSettle, Changed: n.layoutChanged, ClockFits: n.time.ref.Fits,
 		Logger: n.log, Nodes: spec.Nodes,
 		DedupIDs: uint64(spec.DedupIDs), AutoCreateTopics: spec.AutoCreateTopics, Retention: catalogue.Retention(spec.Retention), ReadOnly: readOnly,
-		ScrubInterval: spec.ScrubInterval.Duration(), Memory: spec.Memory, Rescue: n.o.Rescue,
+		AutoCreatePartitions: spec.AutoCreatePartitions, ScrubInterval: spec.ScrubInterval.Duration(), Memory: spec.Memory, Rescue: n.o.Rescue,
 	})
 	if err != nil {
 		return refusal(fmt.Errorf("start from %s: %w", n.dir, err))

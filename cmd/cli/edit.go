@@ -243,6 +243,19 @@ func (a *app) putEdited(ctx context.Context, s *apiclient.Client, read *v1alpha1
 	return s.Put(ctx, o, nil)
 }
 
+// markRemovedAnnotations makes a topic lose the annotations that the user has removed. It would keep
+// Kafka's settings, and all annotations if the request had none. The empty values are not stored.
+func markRemovedAnnotations(read, changed *v1alpha1.ObjectMeta) {
+	if len(changed.Annotations) == 0 && len(read.Annotations) > 0 {
+		changed.Annotations = map[string]string{v1alpha1.AnnotationRestoring: ""}
+	}
+	for key := range read.Annotations {
+		if _, kept := changed.Annotations[key]; !kept && strings.HasPrefix(key, v1alpha1.AnnotationKafkaPrefix) {
+			changed.Annotations[key] = ""
+		}
+	}
+}
+
 // decodeChanged reads an object that the user has changed, and prepares it for the controller. The
 // parameter "read" is the metadata that it had before.
 func decodeChanged(read *v1alpha1.ObjectMeta, kind string, text []byte) (v1alpha1.Object, error) {
@@ -256,9 +269,8 @@ func decodeChanged(read *v1alpha1.ObjectMeta, kind string, text []byte) (v1alpha
 			return nil, manifests.Errors{{Field: "metadata." + f.name, Message: fmt.Sprintf("cannot change from %q to %q", f.was, f.is)}}
 		}
 	}
-	if kind == v1alpha1.KindTopic && len(m.Annotations) == 0 && len(read.Annotations) > 0 {
-		// A topic keeps its annotations if a request has none. This one is not stored.
-		m.Annotations = map[string]string{v1alpha1.AnnotationRestoring: ""}
+	if kind == v1alpha1.KindTopic {
+		markRemovedAnnotations(read, m)
 	}
 	_, err = prepare([]manifests.Document{{Object: o}})
 	return o, err

@@ -16,6 +16,8 @@ spec:
   terminationGracePeriod: 10s
   # livenessTimeout: 30s        # a node that makes no progress for this long is killed and restarted; 0s: never
   autoCreateTopics: true
+  # autoCreatePartitions: 1     # of a topic that its first publish creates
+  # initialRebalanceDelay: 0s   # how long an empty consumer group waits for more members
   electionTimeout: 1s
   dedupIds: 1000000             # message ids that a shard remembers, about 40 bytes each, and a tenth as many producers
   retention: {}                 # each limit applies to topics that do not set it; {age: 7d, bytes: 10GB} removes older messages

@@ -59,6 +59,12 @@ type ClusterSpec struct {
 	LivenessTimeout *Duration `json:"livenessTimeout,omitempty"`
 	// AutoCreateTopics determines whether publishing to a topic that does not exist creates it.
 	AutoCreateTopics bool `json:"autoCreateTopics"`
+	// AutoCreatePartitions is the number of partitions of a topic that is created automatically, or by
+	// a Kafka client that asks for the default. Default: 1.
+	AutoCreatePartitions int `json:"autoCreatePartitions,omitempty" written:"positive"`
+	// InitialRebalanceDelay is how long an empty consumer group waits for more members before it
+	// assigns partitions. Default: no delay.
+	InitialRebalanceDelay Duration `json:"initialRebalanceDelay,omitempty"`
 	// ElectionTimeout is how long a group waits for its leader before it elects another one.
 	// With a shorter timeout failover is faster, but a slow disk may cause an election.
 	ElectionTimeout Duration `json:"electionTimeout"`

@@ -45,6 +45,10 @@ func (c *Cluster) Validate() FieldErrors {
 	if t := s.Liveness(); t != 0 && (t < MinLivenessTimeout || t > MaxLivenessTimeout) {
 		errs.add("spec.livenessTimeout", "is %v; the range is %v to %v; 0s turns it off", t, MinLivenessTimeout, MaxLivenessTimeout)
 	}
+	if n := s.AutoCreatePartitions; n != 0 {
+		inRange(&errs, "spec.autoCreatePartitions", n, 1, MaxPartitions)
+	}
+	inRange(&errs, "spec.initialRebalanceDelay", s.InitialRebalanceDelay, 0, maxInitialRebalanceDelay)
 	inRange(&errs, "spec.electionTimeout", s.ElectionTimeout, MinElectionTimeout, MaxElectionTimeout)
 	inRange(&errs, "spec.dedupIds", s.DedupIDs, 1, MaxDedupIDs)
 	s.Retention.validate(&errs)

@@ -161,9 +161,7 @@ func (p *planner) planTopic(t *target, topic *v1alpha1.Topic) (entry v1alpha1.Ob
 		}
 		entry.Result, t.planned[topic.Name] = string(result), true
 		if old != nil {
-			if topic.Annotations == nil { // a manifest without annotations keeps the existing ones
-				topic.Annotations = old.Annotations
-			}
+			topic = topic.WithStoredAnnotations(old)
 			entry.Changes = changes(old.ObjectMeta, topic.ObjectMeta, old.Spec, topic.Spec)
 			entry.Warnings = nodeapi.PartitionWarnings(old, topic)
 			entry.Removals = p.removals(t, old, topic.Spec.Retention)

@@ -114,10 +114,7 @@ func (b *Backend) putTopic(ctx context.Context, cluster string, t *v1alpha1.Topi
 		warnings = topicWarnings(old, t, cl.Spec.Retention)
 	}
 	if dryRun {
-		if old != nil && t.Annotations == nil { // a PUT without annotations keeps the existing ones
-			t.Annotations = old.Annotations
-		}
-		return apiserver.Put{Object: t, Result: string(result), Warnings: warnings}, nil
+		return apiserver.Put{Object: t.WithStoredAnnotations(old), Result: string(result), Warnings: warnings}, nil
 	}
 	// Send only the name, the annotations and the spec. The catalogue sets the other fields.
 	body := &v1alpha1.Topic{TypeMeta: t.TypeMeta, ObjectMeta: v1alpha1.ObjectMeta{Name: t.Name, Annotations: t.Annotations}, Spec: t.Spec}
@@ -157,7 +154,7 @@ func Admit(old, t *v1alpha1.Topic) (store.Result, error) {
 	if errs := t.ValidateUpdate(old); len(errs) > 0 {
 		return "", v1alpha1.Invalid(v1alpha1.KindTopic, t.Name, errs)
 	}
-	if old.Spec != t.Spec || t.Annotations != nil && !maps.Equal(old.Annotations, t.Annotations) {
+	if old.Spec != t.Spec || !maps.Equal(old.Annotations, t.WithStoredAnnotations(old).Annotations) {
 		return store.Configured, nil
 	}
 	return store.Unchanged, nil

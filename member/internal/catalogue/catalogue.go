@@ -12,6 +12,8 @@ import (
 type Options struct {
 	Cluster          string // the cluster's name
 	AutoCreateTopics bool
+	// AutoCreatePartitions is the number of partitions of such a topic. Default: 1.
+	AutoCreatePartitions int
 	// Retention applies to topics that set no limits of their own.
 	Retention topics.Retention
 	// Wake tells the raft loop to call group.Set.Flush. It must not block.

@@ -52,6 +52,10 @@ func (c *Copy) EnsureTopic(ctx context.Context, name string) (*topics.Topic, err
 	}
 	create := topics.TopicChange{Name: name, Spec: topics.DefaultSpec,
 		SetAnnotations: true, Annotations: []topics.Annotation{topics.PublishAnnotation}}
+	create.Spec.Partitions = uint32(c.AutoCreatePartitions())
+	if err := c.checkWithheld(ctx, name); err != nil {
+		return nil, err
+	}
 	if _, err := c.commit(ctx, topics.NewCreate(create)); err != nil {
 		return nil, err
 	}
@@ -96,22 +100,26 @@ func (c *Copy) grown(ctx context.Context, t *topics.Topic) (*topics.Topic, error
 
 // PutTopic is backend.Topics.PutTopic.
 func (c *Copy) PutTopic(ctx context.Context, t *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, error) {
-	return c.putTopic(ctx, t, topics.NewPut)
+	var old *v1alpha1.Topic
+	if t.Annotations != nil { // it replaces the stored ones, except for Kafka's settings
+		if err := c.Barrier(ctx); err != nil {
+			return nil, 0, err
+		}
+		old, _ = c.TopicObject(t.Name)
+	}
+	return c.putTopic(ctx, old, t, topics.NewPut)
 }
 
 // CreateTopic is backend.Topics.CreateTopic.
 func (c *Copy) CreateTopic(ctx context.Context, t *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, error) {
-	return c.putTopic(ctx, t, topics.NewCreate)
+	return c.putTopic(ctx, nil, t, topics.NewCreate)
 }
 
-func (c *Copy) putTopic(ctx context.Context, t *v1alpha1.Topic, request func(topics.TopicChange) topics.Request) (*v1alpha1.Topic, topics.Effect, error) {
+func (c *Copy) putTopic(ctx context.Context, old, t *v1alpha1.Topic, request func(topics.TopicChange) topics.Request) (*v1alpha1.Topic, topics.Effect, error) {
 	change := topics.TopicChange{Name: t.Name, Spec: topicSpec(t.Spec)}
 	if t.Annotations != nil {
 		change.SetAnnotations = true
-		for k, v := range t.Annotations {
-			if k == v1alpha1.AnnotationRestoring && v == "" {
-				continue
-			}
+		for k, v := range t.WithStoredAnnotations(old).Annotations {
 			change.Annotations = append(change.Annotations, topics.Annotation{Key: k, Value: v})
 		}
 		slices.SortFunc(change.Annotations, func(a, b topics.Annotation) int { return strings.Compare(a.Key, b.Key) })

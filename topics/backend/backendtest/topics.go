@@ -137,12 +137,10 @@ func (f *Fake) CreateTopic(ctx context.Context, want *v1alpha1.Topic) (*v1alpha1
 
 func (f *Fake) putLocked(want *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, error) {
 	effect := topics.Created
-	after := want.Clone()
+	after := want.WithStoredAnnotations(nil)
 	old, exists := f.topics[want.Name]
 	if exists {
-		if after.Annotations == nil {
-			after.Annotations = old.object.Annotations
-		}
+		after = want.WithStoredAnnotations(&old.object)
 		if old.object.Spec == after.Spec && maps.Equal(old.object.Annotations, after.Annotations) {
 			return old.object.Clone(), topics.Unchanged, nil
 		}
