@@ -27,7 +27,7 @@ var layers = [][]string{
 	{"timesvc", "timesvc/latency", "timesvc/loglimit", "raftnode/vfs", "topics/batch", "topics/fifo", "topics/nodefile", "topics/nodestatus", "controller/store/boltfile", "config", "config/access", "config/key", "config/dataroot", "member/sim/planted", "ui"},
 	{"timesvc/timesvctest", "raftnode/vfs/vfstest", "raftnode/wal", "topics/wire", "manifests/v1alpha1", "topics/backup", "topics/client", "topics/bench", "topics/web", "topics/web/webtest", "topics/gateway", "member/gossip", "member/leave", "member/internal/watchdog", "manifests", "controller/plan", "controller/proc", "controller/proc/proctest", "controller/store"},
 	{"raftnode", "raftnode/transport", "raftnode/transport/transporttest"},
-	{"topics", "topics/store"},
+	{"topics", "topics/store", "topics/internal/kafkaconfig"},
 	{"topics/backend", "topics/backend/backendtest", "topics/kafka", "topics/server"},
 	{"member/internal/layout", "member/internal/storage", "member/internal/group", "member/internal/catalogue", "member/internal/move", "member/internal/recovery", "member", "|", "controller/apiserver", "controller/internal/revision", "controller/internal/recorder", "controller/internal/nodeapi", "controller/internal/datadir", "controller/internal/share", "controller/internal/roster", "controller/internal/supervise", "controller/internal/explain", "controller/internal/statefulset", "controller"},
 	{"member/sim", "|", "cmd/internal/migrate", "cmd/internal/apiclient", "cmd/internal/patch", "cmd/internal/fielddoc", "cmd/cli", "cmd/wiberctl"},

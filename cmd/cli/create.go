@@ -77,7 +77,7 @@ error, and the others are created.`,
 				return usage(cmd, err)
 			}
 			if cmd.Flags().Changed("max-message-bytes") && t.Spec.MaxMessageBytes == v1alpha1.DefaultMaxMessageBytes {
-				t.Annotations = map[string]string{v1alpha1.AnnotationKafkaConfigs: "max.message.bytes"}
+				t.Annotations = map[string]string{v1alpha1.AnnotationKafkaPrefix + "max.message.bytes": fmt.Sprint(t.Spec.MaxMessageBytes)}
 			}
 			o.noStart = true // a new controller would have no cluster for the topic
 			return a.applyDocuments(cmd.Context(), o.applyOptions, []manifests.Document{{Object: t}})

@@ -33,10 +33,6 @@ const (
 // restored messages. To remove the annotation, update the topic with an empty value for it.
 const AnnotationRestoring = Group + "/restoring"
 
-// AnnotationKafkaConfigs lists, with commas, the Kafka settings that a user has set on a topic to
-// their default values. It has no effect but that DescribeConfigs reports them as the topic's own.
-const AnnotationKafkaConfigs = Group + "/kafka-configs"
-
 // ResultHeader is the response header that says whether a PUT created the object, configured it or
 // left it unchanged.
 const ResultHeader = "Wiber-Result"

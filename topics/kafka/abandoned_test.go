@@ -25,7 +25,7 @@ func (c *client) resume() {
 
 func TestAbandonedRequestDoesNotUndoALaterCommit(t *testing.T) {
 	for _, req := range []kmsg.Request{
-		commitOf(5), commitOf(-1), &kmsg.DeleteGroupsRequest{Groups: []string{"g"}}, &kmsg.DeleteTopicsRequest{TopicNames: []string{"orders"}},
+		commitOf(5), commitOf(-1), &kmsg.DeleteGroupsRequest{Groups: []string{"g"}}, &kmsg.DeleteTopicsRequest{Version: 5, TopicNames: []string{"orders"}},
 	} {
 		serve(t, func(r *rig) {
 			old, c := r.abandon(req), r.dial()

@@ -140,7 +140,7 @@ func TestCreateTopics(t *testing.T) {
 			{createRequest("x", 0, 3), 37},
 			{createRequest("x", v1alpha1.MaxPartitions+1, 3), 37},
 			{createRequest("x", 1, 4), 38},
-			{assigned, 39},
+			{validate(assigned), 0},
 			{createRequest("x", 1, 3, "cleanup.policy", "compact"), 40},
 		} {
 			r.equal(show(x.req), ask[*kmsg.CreateTopicsResponse](c, x.req).Topics[0].ErrorCode, x.want)
@@ -170,7 +170,7 @@ func TestDeleteTopicsRespectsTheDeletionPolicy(t *testing.T) {
 		c.topics(metadataRequest(true, "implicit"))
 		ask[*kmsg.CreateTopicsResponse](c, createRequest("created", 1, 1))
 		var codes []code
-		for _, topic := range ask[*kmsg.DeleteTopicsResponse](c, &kmsg.DeleteTopicsRequest{TopicNames: []string{"created", "implicit", "kept", "missing"}}).Topics {
+		for _, topic := range ask[*kmsg.DeleteTopicsResponse](c, &kmsg.DeleteTopicsRequest{Version: 5, TopicNames: []string{"created", "implicit", "kept", "missing"}}).Topics {
 			codes = append(codes, topic.ErrorCode)
 		}
 		r.equal("codes", codes, "[0 0 44 3]")
@@ -202,8 +202,8 @@ func TestConfigs(t *testing.T) {
 		}
 		r.equal("accepted", []code{alter(set, "retention.ms", "3600000"), alter(set, "retention.bytes", "9000000"), alter(set, "max.message.bytes", "100")}, "[0 0 0]")
 		r.equal("refused", []code{
-			alter(set, "segment.ms", "1"), alter(set, "retention.ms", "soon"), alter(set, "retention.ms", "0"),
-			alter(set, "max.message.bytes", "-1"), alter(set, "message.timestamp.type", "LogAppendTime"), alter(add, "cleanup.policy", "delete"),
+			alter(set, "segment.days", "1"), alter(set, "retention.ms", "soon"), alter(set, "retention.ms", "-2"),
+			alter(set, "max.message.bytes", "-1"), alter(set, "message.timestamp.type", "LogAppendTime"), alter(add, "cleanup.policy", "compact"),
 		}, "[40 40 40 40 40 40]")
 		r.equal("set", c.ownConfigs(), "[max.message.bytes=100 retention.bytes=9000000 retention.ms=3600000]")
 		c.send(produceRequest("orders", 0, records(101, 1)))
@@ -235,6 +235,6 @@ func TestErrorMessagesFitIntoAResponse(t *testing.T) {
 		}
 		req := describeRequest(long)
 		req.Version = 1
-		r.equal("code", ask[*kmsg.DescribeConfigsResponse](c, req).Resources[0].ErrorCode, unknownTopicOrPartition)
+		r.equal("code", ask[*kmsg.DescribeConfigsResponse](c, req).Resources[0].ErrorCode, invalidTopic)
 	})
 }

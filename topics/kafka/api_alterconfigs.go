@@ -6,7 +6,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/config/access"
-	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
 func init() {
@@ -21,20 +20,19 @@ func init() {
 // alterConfigs replaces a topic's settings: those that the request omits get their defaults.
 func (c *conn) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
+	counts := map[resource]int{}
 	for _, want := range req.Resources {
-		out := kmsg.AlterConfigsResponseResource{ResourceType: want.ResourceType, ResourceName: want.ResourceName}
-		out.ErrorCode, out.ErrorMessage = c.configure(ctx, want.ResourceType, want.ResourceName, req.ValidateOnly, func(t *v1alpha1.Topic) error {
-			for _, x := range settings {
-				x.set(&t.Spec, 0)
-			}
-			delete(t.Annotations, v1alpha1.AnnotationKafkaConfigs)
-			for _, setting := range want.Configs {
-				if err := c.setConfig(t, setting.Name, setting.Value); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
+		counts[resource{want.ResourceType, want.ResourceName}]++
+	}
+	for _, want := range req.Resources {
+		r := resource{want.ResourceType, want.ResourceName}
+		a := alteration{resource: r, repeated: counts[r] > 1, validateOnly: req.ValidateOnly}
+		a.replace = true
+		for _, setting := range want.Configs {
+			a.changes = append(a.changes, configChange{Name: setting.Name, Op: kmsg.IncrementalAlterConfigOpSet, Value: setting.Value})
+		}
+		out := kmsg.AlterConfigsResponseResource{ResourceType: r.kind, ResourceName: r.name}
+		out.ErrorCode, out.ErrorMessage = c.adminProblem(c.alter(ctx, a))
 		resp.Resources = append(resp.Resources, out)
 	}
 	return resp

@@ -6,7 +6,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/config/access"
-	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
 func init() {
@@ -20,23 +19,16 @@ func init() {
 
 func (c *conn) incrementalAlterConfigs(ctx context.Context, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
+	counts := map[resource]int{}
 	for _, want := range req.Resources {
-		out := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: want.ResourceType, ResourceName: want.ResourceName}
-		out.ErrorCode, out.ErrorMessage = c.configure(ctx, want.ResourceType, want.ResourceName, req.ValidateOnly, func(t *v1alpha1.Topic) error {
-			for _, setting := range want.Configs {
-				switch setting.Op {
-				case kmsg.IncrementalAlterConfigOpSet:
-				case kmsg.IncrementalAlterConfigOpDelete:
-					setting.Value = nil
-				default:
-					return errorf(invalidConfig, "%.100s can only be set or deleted", setting.Name)
-				}
-				if err := c.setConfig(t, setting.Name, setting.Value); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
+		counts[resource{want.ResourceType, want.ResourceName}]++
+	}
+	for _, want := range req.Resources {
+		r := resource{want.ResourceType, want.ResourceName}
+		a := alteration{resource: r, repeated: counts[r] > 1, validateOnly: req.ValidateOnly}
+		a.changes = want.Configs
+		out := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: r.kind, ResourceName: r.name}
+		out.ErrorCode, out.ErrorMessage = c.adminProblem(c.alter(ctx, a))
 		resp.Resources = append(resp.Resources, out)
 	}
 	return resp

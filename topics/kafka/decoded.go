@@ -18,7 +18,7 @@ const (
 	// elementBytes is the memory of one element, and configuredBytes that of one whose response
 	// lists the settings of a topic.
 	elementBytes    = 384
-	configuredBytes = 1536
+	configuredBytes = 24 << 10
 	// unreservedBytes is how much memory a request may use without a reservation.
 	unreservedBytes = 64 << 10
 	// yieldEvery is how often a waiting fetch checks whether other requests need its memory.
@@ -32,6 +32,11 @@ func (c *conn) reserveElements(ctx context.Context, h header, elements int) erro
 		bytes += 2 * h.size
 	}
 	return c.reserve(ctx, bytes)
+}
+
+// reserveConfigs adds the memory for the settings of n topics or brokers to the current request.
+func (c *conn) reserveConfigs(ctx context.Context, n int) error {
+	return c.reserve(ctx, int(c.structs.Held())+n*configuredBytes)
 }
 
 // reserve makes sure that at least this much is reserved for the current request.

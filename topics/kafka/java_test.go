@@ -176,7 +176,7 @@ func TestJavaAdminClient(t *testing.T) {
 		altered := askJava[*kmsg.IncrementalAlterConfigsResponse](c, 44, 1, items(1), topic, "events", items(1), "retention.ms", int8(1), null, end, end, false)
 		r.equal("alter", altered.Resources[0].ErrorCode, none)
 		configs := askJava[*kmsg.DescribeConfigsResponse](c, 32, 4, items(2), topic, "events", null, end, int8(4), "1", null, end, true, false).Resources
-		r.equal("configs", []any{*configs[0].Configs[6].Value, configs[1].ErrorCode}, "[-1 0]")
+		r.equal("configs", []any{*configs[0].Configs[31].Value, configs[1].ErrorCode}, "[-1 0]")
 
 		r.equal("groups", show(askJava[*kmsg.ListGroupsResponse](c, 16, 4, items(0))), "{Groups:[{Group:g ProtocolType:consumer GroupState:Stable} {Group:idle GroupState:Empty}]}")
 		r.equal("member", askJava[*kmsg.DescribeGroupsResponse](c, 15, 5, items(1), "g", false).Groups[0].Members[0].MemberID, "m1")
