@@ -73,9 +73,9 @@ func (h header) check() error {
 	a, ok := apis[key]
 	switch {
 	case !ok:
-		return clientErrorf("the request %s (API key %d) is not supported; see docs/kafka.md", key.Name(), h.key)
+		return unsupportedf(key, "the request %s (API key %d) is not supported; see docs/kafka.md", key.Name(), h.key)
 	case !a.offers(h.version) && key != kmsg.ApiVersions:
-		return clientErrorf("version %d of %s is not supported; use a version from %d to %d", h.version, key.Name(), a.oldest, a.newest)
+		return unsupportedf(key, "version %d of %s is not supported; use a version from %d to %d", h.version, key.Name(), a.oldest, a.newest)
 	case h.size > maxRequestBytes && key != kmsg.Produce:
 		return clientErrorf("a %s request has %d bytes, and the limit is %d", key.Name(), h.size, maxRequestBytes)
 	}

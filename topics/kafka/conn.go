@@ -96,7 +96,9 @@ func (c *conn) serve(drain, hard context.Context) {
 	writer.Go(func() { c.writeLoop(hard) })
 	err := c.readLoop(reading)
 	c.arrived()
-	if refused, ok := errors.AsType[*clientError](err); ok {
+	if missing, ok := errors.AsType[*unsupportedError](err); ok {
+		c.logMissing(missing)
+	} else if refused, ok := errors.AsType[*clientError](err); ok {
 		c.log.Warn("closed the connection of a Kafka client", "addr", c.nc.RemoteAddr().String(), "client", c.client.ID, "reason", refused.reason)
 	}
 	close(c.producec)

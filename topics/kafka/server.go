@@ -105,6 +105,7 @@ type Server struct {
 	strangers   strangers
 	confirmer   *confirmer
 	writers     writers
+	missing     missingFeatures
 
 	requests, arriving, sending *web.Budget
 	decoded                     *web.Budget // memory for the structs of requests and responses; see conn.reserveElements
