@@ -114,7 +114,7 @@ func TestStrict(t *testing.T) {
 	}{
 		{"a port that is not a number", strings.Replace(demo, "9102", "91o2", 1), []string{`cluster.yaml:7: spec.nodes[1].port: is the string "91o2"; use a whole decimal number`}},
 		{"a misspelt field", strings.Replace(demo, "port: 9102", "prot: 9102", 1), []string{`cluster.yaml:7: spec.nodes[1].prot: unknown field; did you mean port?`}},
-		{"an unknown field", demo + "  zzzzzzzzzz: 1\n", []string{"cluster.yaml:9: spec.zzzzzzzzzz: unknown field; known fields: access, autoCreateTopics, backoff,"}},
+		{"an unknown field", demo + "  zzzzzzzzzz: 1\n", []string{"cluster.yaml:9: spec.zzzzzzzzzz: unknown field; known fields: access, autoCreatePartitions, autoCreateTopics, backoff,"}},
 		{"a field in another case", demo + "  Shards: 1\n", []string{"cluster.yaml:9: spec.Shards: unknown field; did you mean shards?"}},
 		{"an unknown top-level field", demo + "sepc: {}\n", []string{"cluster.yaml:9: sepc: unknown field; did you mean spec?"}},
 		{"a field twice", demo + "  shards: 4\n  shards: 5\n", []string{"cluster.yaml:10: spec.shards: is already set in line 9"}},
