@@ -32,7 +32,11 @@ func askKafka[R kmsg.Response](t *testing.T, node v1alpha1.NodeSpec, req kmsg.Re
 		t.Fatal(err)
 	}
 	body, resp := make([]byte, binary.BigEndian.Uint32(head[:])-4), req.ResponseKind()
-	if _, err := io.ReadFull(conn, body); err != nil || resp.ReadFrom(body) != nil {
+	_, err := io.ReadFull(conn, body)
+	if resp.IsFlexible() {
+		body = body[1:] // the tags of the header
+	}
+	if err != nil || resp.ReadFrom(body) != nil {
 		t.Fatalf("response %x, %v", body, err)
 	}
 	return resp.(R)
@@ -138,9 +142,12 @@ func TestKafkaStateSurvivesItsLeader(t *testing.T) {
 			return p.ErrorCode, p.Offset
 		})
 	}
-	want("create", retry(func(n v1alpha1.NodeSpec) (int16, int64) {
-		return askKafka[*kmsg.MetadataResponse](t, n, &kmsg.MetadataRequest{Version: 1, Topics: []kmsg.MetadataRequestTopic{{Topic: new("orders")}}}).Topics[0].ErrorCode, 0
-	}), "0 0")
+	create := func() string {
+		return retry(func(n v1alpha1.NodeSpec) (int16, int64) {
+			return askKafka[*kmsg.MetadataResponse](t, n, &kmsg.MetadataRequest{Version: 1, Topics: []kmsg.MetadataRequestTopic{{Topic: new("orders")}}}).Topics[0].ErrorCode, 0
+		})
+	}
+	want("create", create(), "0 0")
 	const future = 4_000_000_000_000
 	want("a second batch before the first", produce(1, 3, 200), "45 -1")
 	want("the first batch", produce(1, 0, 300, 100, future), "0 0")
@@ -170,4 +177,19 @@ func TestKafkaStateSurvivesItsLeader(t *testing.T) {
 			Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0}}}}).Topics[0].Partitions[0]
 		return p.ErrorCode, p.Offset
 	}), "0 4")
+	want("the producer's last sequence number", retry(func(n v1alpha1.NodeSpec) (int16, int64) {
+		p := askKafka[*kmsg.DescribeProducersResponse](t, n, &kmsg.DescribeProducersRequest{
+			Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "orders", Partitions: []int32{0}}}}).Topics[0].Partitions[0]
+		if len(p.ActiveProducers) != 1 {
+			return p.ErrorCode, -1
+		}
+		return p.ErrorCode, int64(p.ActiveProducers[0].LastSequence)
+	}), "0 4")
+
+	eventually(t, 20*time.Second, func() bool {
+		code := askKafka[*kmsg.DeleteTopicsResponse](t, nodes[0], &kmsg.DeleteTopicsRequest{Version: 3, TimeoutMillis: 10_000, TopicNames: []string{"orders"}}).Topics[0].ErrorCode
+		return code == 0 || code == 3
+	})
+	want("create again", create(), "0 0")
+	want("the next batch, in the new topic", produce(1, 5, 1), "0 0")
 }

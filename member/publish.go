@@ -65,7 +65,7 @@ func (pub *publisher) publish(p *backend.Publish) {
 func (pub *publisher) submitPublish(p *backend.Publish) {
 	stream := topics.Stream{UID: p.UID, Partition: p.Partition}
 	cmd := topics.Publish{UID: p.UID, Partition: p.Partition, Partitions: p.Partitions, Restored: p.Restored,
-		ClientTime: p.ClientTime, Follows: p.Follows, Batch: p.Batch}
+		ClientTime: p.ClientTime, Follows: p.Follows, Recreated: p.Recreated, Batch: p.Batch}
 	if p.ID != "" {
 		cmd.HasID, cmd.ID = true, topics.HashID(stream, p.ID)
 	}

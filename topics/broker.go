@@ -132,7 +132,7 @@ func (b *Broker) limits(_ *Entry, c *Command, r *Result) {
 // message executes a Publish, Producer, Lookup or Skip command.
 func (b *Broker) message(e *Entry, c *Command, r *Result) {
 	p, err := decodePublish(c.Body)
-	if err != nil || !p.valid(c.Kind) {
+	if err != nil || !p.valid(c.Kind) || p.Recreated && EntryLevel(e.Data) < KafkaLevel {
 		r.Code = Malformed
 		return
 	}

@@ -31,6 +31,7 @@ type Catalogue struct {
 	changed []*topicRecord // the records created or changed since the last checkpoint
 
 	withheld withheldNames
+	deleted  deletedNames
 }
 
 // topicRecord is a topic. To change a topic, its record is replaced by a copy, because a
@@ -263,6 +264,9 @@ func (c *Catalogue) remove(e *Entry, rec *topicRecord) {
 	rec.deleted = true
 	delete(c.byName, rec.name)
 	c.sorted.Delete(rec)
+	if c.level >= KafkaLevel {
+		c.deleted.add(rec.name)
+	}
 	c.wait(rec, e.Index)
 }
 
@@ -276,7 +280,7 @@ func newSettings(s Spec, as []Annotation) *settings {
 func (c *Catalogue) topic(rec *topicRecord) Topic {
 	return Topic{
 		UID: rec.uid, Name: rec.name, Generation: rec.generation, CreatedTS: rec.created, Spec: rec.spec,
-		Annotations: rec.annotations, Partitions: rec.partitions, Earlier: c.remembered(rec),
+		Annotations: rec.annotations, Partitions: rec.partitions, Earlier: c.remembered(rec), Recreated: c.deleted.has(rec.name),
 	}
 }
 

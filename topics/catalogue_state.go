@@ -14,6 +14,7 @@ func (c *Catalogue) Checkpoint() *Checkpoint {
 		p.add(stateLayout, &c.layout)
 	}
 	c.withheld.checkpoint(p)
+	c.deleted.checkpoint(p)
 	changed := c.changed
 	c.changed = nil
 	p.deferred = append(p.deferred, func() {
@@ -75,6 +76,9 @@ func (c *Catalogue) restoreRecord(r *restoring) {
 	switch r.kind {
 	case stateLayout:
 		r.read(&c.layout)
+		return
+	case stateDeletedNames:
+		r.read(&c.deleted)
 		return
 	case stateWithheld:
 		r.read(&c.withheld)

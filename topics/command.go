@@ -107,19 +107,22 @@ type Publish struct {
 	// has not been acknowledged yet. If the partition does not know the producer, such a batch is
 	// refused unless its sequence number is 0 (see Broker.mayStartLate).
 	Follows bool
-	Batch   batch.Batch
+	// Recreated is Topic.Recreated for a batch with a Kafka producer id. It needs KafkaLevel.
+	Recreated bool
+	Batch     batch.Batch
 }
 
 // Hash is a 128-bit hash of an id or of a producer's name.
 type Hash [16]byte
 
 const (
-	flagID       = 1
-	flagProducer = 2
-	flagChosen   = 4
-	flagRestored = 8
-	flagTime     = 16
-	flagFollows  = 32
+	flagID        = 1
+	flagProducer  = 2
+	flagChosen    = 4
+	flagRestored  = 8
+	flagTime      = 16
+	flagFollows   = 32
+	flagRecreated = 64
 
 	publishFlagsAt = 12 // position of the flags in the body of a publish
 )
@@ -190,6 +193,9 @@ func (p *Publish) flags() (flags byte) {
 	if p.Follows {
 		flags |= flagFollows
 	}
+	if p.Recreated {
+		flags |= flagRecreated
+	}
 	return flags
 }
 
@@ -198,10 +204,10 @@ func (p *Publish) fields(x *coder) {
 	x.u64(&p.UID)
 	x.u32(&p.Partition)
 	x.u8(&flags)
-	if flags >= flagFollows<<1 {
+	if flags >= flagRecreated<<1 {
 		x.fail()
 	}
-	p.ClientTime, p.Follows = flags&flagTime != 0, flags&flagFollows != 0
+	p.ClientTime, p.Follows, p.Recreated = flags&flagTime != 0, flags&flagFollows != 0, flags&flagRecreated != 0
 	if p.HasID = flags&flagID != 0; p.HasID {
 		x.bytes(p.ID[:])
 	}

@@ -46,15 +46,14 @@ func (b *Broker) publishOnce(e *Entry, c *Command, p *Publish, id batch.Producer
 
 // mayStartLate reports whether to accept a batch from an unknown producer although the batch's
 // sequence number is not 0. Normally such a batch is refused, because it has probably overtaken the
-// producer's first batch. It is accepted in two cases. In the first, the shard may have known the
-// producer and forgotten it. In the second, the sequence number is so high that the producer must
-// have been running for a while, for example with an earlier topic of the same name. If p.Follows
-// is set, an earlier batch of the producer is still unanswered, so the batch is refused even in
-// these cases.
+// producer's first batch. It is accepted if the shard may have known the producer and forgotten it,
+// if the producer may have written to an earlier topic of the same name, or if the sequence number is
+// so high that the producer must have been running for a while. If p.Follows is set, an earlier batch
+// of the producer is still unanswered, so the batch is refused even in these cases.
 func (b *Broker) mayStartLate(p *Publish, id batch.Producer) bool {
 	_, next := b.Offsets(stream(p.UID, p.Partition))
 	mayBeForgotten := next > 0 && b.batchers.forgotten != 0
-	return !p.Follows && (mayBeForgotten || id.Sequence >= earlySequences)
+	return !p.Follows && (mayBeForgotten || p.Recreated || id.Sequence >= earlySequences)
 }
 
 // KafkaProducer is what a partition remembers about an idempotent Kafka producer.

@@ -11,26 +11,27 @@ import (
 // The kinds of records in state files, which are the files that store checkpoints. The kind is the
 // first byte of a record's key. docs/internals/formats/state.md describes the records.
 const (
-	stateMeta      = 1
-	stateTopic     = 2
-	statePartition = 3
-	stateProducer  = 4
-	stateID        = 5
-	stateSession   = 6
-	stateResult    = 7
-	stateItem      = 8
-	stateReplica   = 9
-	stateBatcher   = 10
-	stateGroup     = 11
-	stateCommitted = 12
-	stateLevel     = 13
-	stateLineage   = 14
-	stateAssigned  = 15
-	stateLayout    = 16
-	stateDrops     = 17
-	stateWithheld  = 18
+	stateMeta         = 1
+	stateTopic        = 2
+	statePartition    = 3
+	stateProducer     = 4
+	stateID           = 5
+	stateSession      = 6
+	stateResult       = 7
+	stateItem         = 8
+	stateReplica      = 9
+	stateBatcher      = 10
+	stateGroup        = 11
+	stateCommitted    = 12
+	stateLevel        = 13
+	stateLineage      = 14
+	stateAssigned     = 15
+	stateLayout       = 16
+	stateDrops        = 17
+	stateWithheld     = 18
+	stateDeletedNames = 19
 
-	stateKinds = 19 // above all kinds
+	stateKinds = 20 // above all kinds
 )
 
 // resultKeyBytes is the size of the key of a stateResult.

@@ -6,7 +6,7 @@ import "testing"
 func TestEachKindOfRecordHasOneTable(t *testing.T) {
 	shared := map[byte]bool{
 		stateMeta: true, stateSession: true, stateResult: true, stateReplica: true, stateLevel: true, stateLineage: true, stateAssigned: true,
-		stateLayout: true, stateWithheld: true, // only in the catalogue
+		stateLayout: true, stateWithheld: true, stateDeletedNames: true, // only in the catalogue
 	}
 	for kind := byte(1); kind < stateKinds; kind++ {
 		tables := 0

@@ -168,6 +168,8 @@ type Topic struct {
 	// first. The partition of a message id depends on the partition count. So the check for
 	// duplicates must also look in the partitions that the id had under the earlier counts.
 	Earlier []uint32
+	// Recreated is set if the catalogue remembers that an earlier topic of this name was deleted.
+	Recreated bool
 }
 
 // Stream returns one of the topic's partitions.

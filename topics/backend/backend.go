@@ -233,8 +233,8 @@ type Publish struct {
 	// That record carries the ID, if any, in its header wiber.id. If the batch's own header has a
 	// Kafka producer id, the batch is deduplicated by Kafka's rules.
 	Batch []byte
-	// ClientTime and Follows are described in topics.Publish.
-	ClientTime, Follows bool
+	// ClientTime, Follows and Recreated are described in topics.Publish.
+	ClientTime, Follows, Recreated bool
 	// Term and WhileLed are described in topics.Request.
 	Term     uint64
 	WhileLed bool

@@ -165,7 +165,8 @@ func (p *publish) submit(ctx context.Context, req *kmsg.ProduceRequest, t *topic
 	p.Publish = backend.Publish{
 		Topic: t.Name, UID: t.UID, Partition: stream.Partition, Batch: records, ClientTime: true, Follows: p.Follows, Done: p,
 		Term: term, WhileLed: req.Acks == 0,
-		Timeout: min(max(time.Duration(req.TimeoutMillis)*time.Millisecond, minProduceTimeout), maxProduceTimeout),
+		Recreated: t.Recreated && p.tracked && term != 0, // another leader may not have the feature level yet
+		Timeout:   min(max(time.Duration(req.TimeoutMillis)*time.Millisecond, minProduceTimeout), maxProduceTimeout),
 	}
 	c.backend.Publish(&p.Publish)
 	return nil
