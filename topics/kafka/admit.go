@@ -3,19 +3,20 @@ package kafka
 import (
 	"context"
 	"errors"
-	"math"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/batch"
+	"github.com/wiber/wiber/topics/internal/kafkaconfig"
 )
 
 const invalidTimestamp code = 32
 
 // admit checks a batch for the topic t, and may correct its header; see batch.Admit.
 func (p *publish) admit(ctx context.Context, t *topics.Topic, b batch.Batch) error {
-	rules := batch.Rules{RecordBytes: int(t.Spec.MaxMessageBytes), Earliest: math.MinInt64, Latest: math.MaxInt64}
+	rules := batch.Rules{RecordBytes: int(t.Spec.MaxMessageBytes)}
+	rules.Earliest, rules.Latest = kafkaconfig.TimestampRange(t, p.c.now)
 	var err error
 	if b.Whole() && b.Compressed() {
 		err = p.admitCompressed(ctx, b, rules)
@@ -41,6 +42,15 @@ func (p *publish) admit(ctx context.Context, t *topics.Topic, b batch.Batch) err
 		return errTransactions
 	}
 	return errorf(invalidRecord, "%v", err)
+}
+
+// now returns the cluster's time in microseconds, or the node's own if the backend does not tell it.
+func (s *Server) now() uint64 {
+	if b, ok := s.backend.(interface{ Now() (uint64, int64) }); ok {
+		us, _ := b.Now()
+		return us
+	}
+	return uint64(s.o.Clock.Now().UnixMicro())
 }
 
 // admitCompressed waits for its turn and for memory, and calls batch.Admit.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
 	"github.com/wiber/wiber/topics/batch"
@@ -248,5 +249,28 @@ func TestProducerIsSentToTheLeader(t *testing.T) {
 		r.equal("no leader", redirect(10), nowhere)
 		r.set(func(s *nodeState) { s.leader, s.refusal = 1, backend.ErrNotLeader })
 		r.equal("this node in a later term", redirect(10), nowhere)
+	})
+}
+
+func TestTopicLimitsTheTimestampsOfRecords(t *testing.T) {
+	serve(t, func(r *rig) {
+		r.create("limited", 1)
+		limited, _ := r.Topic("limited")
+		limited.Annotations = []topics.Annotation{
+			{Key: v1alpha1.AnnotationKafkaPrefix + "message.timestamp.after.max.ms", Value: "1000"},
+			{Key: v1alpha1.AnnotationKafkaPrefix + "message.timestamp.before.max.ms", Value: "60000"},
+		}
+		c := r.dial()
+		produce := func(topic string, ahead int64) string {
+			us, _ := r.Now()
+			c.send(produceRequest(topic, 0, batch.Compress(records(100, int64(us/1000), int64(us/1000)+ahead))))
+			p := c.produced()
+			return fmt.Sprint(p.ErrorCode, " ", show(p.ErrorRecords))
+		}
+		const refused = "32 [{RelativeOffset:1}]"
+		for ahead, want := range map[int64]string{1000: "0 []", 1001: refused, -60_000: "0 []", -60_001: refused} {
+			r.equal(fmt.Sprint(ahead, " ms ahead"), produce("limited", ahead), want)
+		}
+		r.equal("a day ahead in a topic without limits", produce("orders", 86_400_000), "0 []")
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
 	"github.com/wiber/wiber/topics/batch"
+	"github.com/wiber/wiber/topics/internal/kafkaconfig"
 	"github.com/wiber/wiber/topics/wire"
 )
 
@@ -167,7 +168,29 @@ func (p *publish) submit(t *topics.Topic) {
 		p.fail(err)
 		return
 	}
+	if err := p.checkCreated(t); err != nil {
+		p.fail(err)
+		return
+	}
 	p.s.srv.backend.Publish(&p.Publish)
+}
+
+// checkCreated applies the topic's limits to a time that the client has chosen, except in a restore.
+func (p *publish) checkCreated(t *topics.Topic) error {
+	if !p.ClientTime || p.Restored != nil {
+		return nil
+	}
+	earliest, latest := kafkaconfig.TimestampRange(t, func() uint64 {
+		us, _ := p.s.srv.backend.Now()
+		return us
+	})
+	switch ms := batch.Batch(p.Batch).MaxTimestamp(); {
+	case ms > latest:
+		return wire.Errorf(wire.Range, "created=%d is after %d, the latest time that message.timestamp.after.max.ms of %s allows", ms, latest, t.Name)
+	case ms < earliest && ms != -1: // -1 means that the message has no time
+		return wire.Errorf(wire.Range, "created=%d is before %d, the earliest time that message.timestamp.before.max.ms of %s allows", ms, earliest, t.Name)
+	}
+	return nil
 }
 
 func (p *publish) choosePartition(t *topics.Topic) error {
