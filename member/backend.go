@@ -13,6 +13,7 @@ import (
 	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/member/internal/layout"
 	"github.com/wiber/wiber/raftnode"
+	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
@@ -90,6 +91,12 @@ func (b nodeBackend) Brokers() []kafka.Broker {
 		brokers = append(brokers, broker)
 	}
 	return brokers
+}
+
+// DataFolder returns the path of the node's folder, and the size and free space of its file system.
+func (b nodeBackend) DataFolder() (path string, total, free uint64, err error) {
+	total, free, err = vfs.OS{}.Space(b.n.dir)
+	return b.n.dir, total, free, err
 }
 
 // current returns a node's address with the ports that it uses now, which are not those of the

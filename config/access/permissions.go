@@ -109,10 +109,13 @@ func (r Rules) cover(old Rules, name string) bool {
 }
 
 func matches(patterns []string, topic string) bool {
-	return slices.ContainsFunc(patterns, func(pattern string) bool {
-		ok, _ := path.Match(pattern, topic) // the only special character in a valid pattern is *
-		return ok
-	})
+	return slices.ContainsFunc(patterns, func(pattern string) bool { return Matches(pattern, topic) })
+}
+
+// Matches reports whether a pattern of a Rule matches a topic.
+func Matches(pattern, topic string) bool {
+	ok, _ := path.Match(pattern, topic) // the only special character in a valid pattern is *
+	return ok
 }
 
 // Client is the identity behind a connection or a request. Its methods use the rules that apply
@@ -143,6 +146,9 @@ func (c Client) In(cluster string) Client {
 	c.cluster = cluster
 	return c
 }
+
+// Rules returns the rules of all names in the client's cluster. The caller must not modify them.
+func (c Client) Rules() Rules { return c.list.load()[c.cluster] }
 
 // May reports whether the client has a permission. Only NeedRead and NeedWrite use the topic.
 func (c Client) May(need Need, topic string) bool {

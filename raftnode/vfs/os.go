@@ -232,12 +232,18 @@ func lockFile(f *os.File) error {
 }
 
 // Free implements FS.
-func (OS) Free(dir string) (uint64, error) {
+func (o OS) Free(dir string) (uint64, error) {
+	_, free, err := o.Space(dir)
+	return free, err
+}
+
+// Space returns the size of the file system that has dir, and the same free space as Free.
+func (OS) Space(dir string) (total, free uint64, err error) {
 	var st unix.Statfs_t
 	if err := retry(func() error { return unix.Statfs(dir, &st) }); err != nil {
-		return 0, &os.PathError{Op: "statfs", Path: dir, Err: err}
+		return 0, 0, &os.PathError{Op: "statfs", Path: dir, Err: err}
 	}
-	return freeBytes(&st), nil
+	return totalBytes(&st), freeBytes(&st), nil
 }
 
 // CopiesOnWrite reports whether overwriting a file needs new disk space, as it does on btrfs by

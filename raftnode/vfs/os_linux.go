@@ -37,6 +37,8 @@ func allocate(f *os.File, size int64) error {
 // size of a write, and is much larger on virtiofs.
 func freeBytes(st *unix.Statfs_t) uint64 { return st.Bavail * uint64(cmp.Or(st.Frsize, st.Bsize)) }
 
+func totalBytes(st *unix.Statfs_t) uint64 { return st.Blocks * uint64(cmp.Or(st.Frsize, st.Bsize)) }
+
 // noCopyOnWrite is FS_NOCOW_FL, the attribute C of chattr.
 const noCopyOnWrite = 0x00800000
 

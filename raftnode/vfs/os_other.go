@@ -18,6 +18,8 @@ func allocate(*os.File, int64) error { return nil }
 
 func freeBytes(st *unix.Statfs_t) uint64 { return uint64(st.Bavail) * uint64(st.Bsize) }
 
+func totalBytes(st *unix.Statfs_t) uint64 { return uint64(st.Blocks) * uint64(st.Bsize) }
+
 func copiesOnWrite(*os.File) bool { return false }
 
 func disableCopyOnWrite(*os.File) error { return nil }

@@ -94,8 +94,8 @@ func TestMetadataFollowsTheLeader(t *testing.T) {
 		for leader, want := range []string{
 			"3 brokers, controller 1, coordinator -1 (15), {ErrorCode:5 Leader:-1 LeaderEpoch:1 Replicas:[1 2 3] ISR:[1 2] OfflineReplicas:[3]}",
 			"2 brokers, controller 1, coordinator 1 (0), {Leader:1 LeaderEpoch:1 Replicas:[1 2 3] ISR:[1 2] OfflineReplicas:[3]}",
-			"2 brokers, controller 2, coordinator 2 (0), {Leader:2 LeaderEpoch:1 Replicas:[1 2 3] ISR:[1 2] OfflineReplicas:[3]}",
-			"3 brokers, controller 3, coordinator 3 (0), {Leader:3 LeaderEpoch:1 Replicas:[1 2 3] ISR:[1 2 3]}",
+			"2 brokers, controller 2, coordinator 2 (0), {Leader:2 LeaderEpoch:1 Replicas:[2 3 1] ISR:[2 1] OfflineReplicas:[3]}",
+			"3 brokers, controller 3, coordinator 3 (0), {Leader:3 LeaderEpoch:1 Replicas:[3 1 2] ISR:[3 1 2]}",
 		} {
 			r.set(func(s *nodeState) { s.leader = leader })
 			m := ask[*kmsg.MetadataResponse](c, metadataRequest(false, "orders"))

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"io"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -14,7 +13,7 @@ import (
 
 func init() {
 	apis[kmsg.Metadata] = api{
-		oldest: 0, newest: 12, need: access.NeedRead,
+		oldest: 0, newest: 13, need: access.NeedRead,
 		layout: layout{structs(uuid.since(10), str), i8.since(4), i8.since(8).until(10), i8.since(8)},
 		handle: writes((*conn).metadata),
 	}
@@ -22,34 +21,34 @@ func init() {
 
 // metadata answers a Metadata request.
 func (c *conn) metadata(ctx context.Context, h header, req *kmsg.MetadataRequest) error {
-	limited, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
 	var listed []listedTopic
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
-		// The protocol has no error code for an outdated list, so the connection is closed.
-		for !c.catchUp(limited, backend.Catalogue) && c.backend.Leadership(backend.Catalogue).Node != 0 {
-			if limited.Err() != nil {
-				return io.EOF
-			}
-		}
 		var err error
 		if listed, err = c.allTopics(ctx); err != nil {
-			return err
+			return err // the protocol has no error code for an outdated list, so the connection is closed
 		}
 	} else if len(req.Topics) > 0 {
-		listed = c.requestedTopics(limited, req)
+		listed = c.requestedTopics(ctx, req)
 	}
+	v := c.view() // after the waits above, so that the leaders are current
 	resp := metadataResponse{
-		encoder: encoder{flexible: req.IsFlexible()}, version: req.Version, correlation: h.correlation,
-		clusterID: c.o.ClusterID, topics: listed, raftGroup: c.raftGroup,
-		view: c.view(), // after the waits above, so that the leaders are current
+		encoder: encoder{flexible: req.IsFlexible()}, req: req, correlation: h.correlation, who: c.who,
+		clusterID: c.o.ClusterID, topics: listed, raftGroup: c.raftGroup, view: v, placements: v.placements(),
 	}
 	return resp.send(func(part []byte) error { return c.write(part, nil) })
 }
 
-// allTopics returns the topics that the client may read, and offsetsTopic. It reads the topics in
-// pages, so that the catalogue is never locked for long.
+// allTopics returns the topics that the client may read, and offsetsTopic. If the catalogue has a
+// leader, the list is up to date. It reads the topics in pages, so that the catalogue is never locked
+// for long.
 func (c *conn) allTopics(ctx context.Context) (all []listedTopic, err error) {
+	limited, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	for !c.catchUp(limited, backend.Catalogue) && c.backend.Leadership(backend.Catalogue).Node != 0 {
+		if limited.Err() != nil {
+			return nil, limited.Err()
+		}
+	}
 	const page, listedBytes = 256, 48 // twice the size of a listedTopic, because the slice grows
 	for after := ""; ; {
 		if err := c.reserve(ctx, (len(all)+page)*listedBytes); err != nil {
@@ -73,15 +72,19 @@ func (c *conn) allTopics(ctx context.Context) (all []listedTopic, err error) {
 
 // requestedTopics returns the topics that a request names, each only once.
 func (c *conn) requestedTopics(ctx context.Context, req *kmsg.MetadataRequest) (listed []listedTopic) {
-	current, seen := c.catchUp(ctx, backend.Catalogue), map[uint64]bool{}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	type key struct {
+		name string
+		id   [16]byte
+	}
+	current, seen := c.catchUp(ctx, backend.Catalogue), map[key]bool{}
 	for i := range req.Topics {
 		want := &req.Topics[i]
 		t, failure := c.findTopic(ctx, *want, req.Version < 4 || req.AllowAutoTopicCreation, current)
-		if t == nil || !seen[t.UID] {
-			listed = append(listed, listedTopic{t, want, failure})
-		}
-		if t != nil {
-			seen[t.UID] = true
+		found := listedTopic{t, want, failure}
+		if k := (key{orEmpty(found.name()), found.id()}); !seen[k] {
+			listed, seen[k] = append(listed, found), true
 		}
 	}
 	return listed

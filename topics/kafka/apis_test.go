@@ -62,7 +62,7 @@ func TestApiVersionsListsTheSupportedVersions(t *testing.T) {
 	}
 	serve(t, func(r *rig) {
 		c := r.dial()
-		for _, x := range []struct{ asked, answered, code int16 }{{3, 3, none}, {4, 0, unsupportedVersion}, {999, 0, unsupportedVersion}, {-1, 0, unsupportedVersion}} {
+		for _, x := range []struct{ asked, answered, code int16 }{{3, 3, none}, {6, 0, unsupportedVersion}, {999, 0, unsupportedVersion}, {-1, 0, unsupportedVersion}} {
 			c.send(&kmsg.ApiVersionsRequest{Version: x.asked})
 			resp := receive[*kmsg.ApiVersionsResponse](c, x.answered)
 			var got []string

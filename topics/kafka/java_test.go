@@ -59,18 +59,10 @@ func askJava[R kmsg.Response](c *client, key, version int16, fields ...any) R {
 	return receive[R](c, version)
 }
 
-// dialJava opens a connection as a Java client does. It sends ApiVersions v4, which the server
-// refuses, and then v3, the highest version that the server lists in its refusal.
+// dialJava opens a connection as a Java client does, with ApiVersions v4.
 func (r *rig) dialJava() *client {
 	c := r.dial()
-	c.sendJava(18, 4, "apache-kafka-java", "4.0.0")
-	b, err := c.readFrame()
-	c.received++
-	start := encode(int32(10+6*len(apis)), int32(1), int16(35), int32(len(apis)))
-	if err != nil || !bytes.HasPrefix(b, start) || !bytes.Contains(b, encode(int16(18), int16(0), int16(3))) {
-		r.t.Fatalf("the response to ApiVersions v4 is %x, %v", b, err)
-	}
-	r.equal("ApiVersions v3", askJava[*kmsg.ApiVersionsResponse](c, 18, 3, "apache-kafka-java", "4.0.0").ErrorCode, none)
+	r.equal("APIs", len(askJava[*kmsg.ApiVersionsResponse](c, 18, 4, "apache-kafka-java", "4.0.0").ApiKeys), len(apis))
 	return c
 }
 
@@ -94,7 +86,7 @@ func TestJavaProducer(t *testing.T) {
 		r.Release()
 		for i := range int64(5) {
 			got, err := c.readFrame()
-			want := encode(int32(3+i), end, items(1), "events", items(1), int32(0), int16(0), i, int64(-1), int64(0), items(0), null, end, end, int32(0), end)
+			want := encode(int32(2+i), end, items(1), "events", items(1), int32(0), int16(0), i, int64(-1), int64(0), items(0), null, end, end, int32(0), end)
 			if err != nil || !bytes.Equal(got[4:], want) {
 				t.Errorf("response %d is %x, %v; want %x", i, got, err, want)
 			}

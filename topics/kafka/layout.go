@@ -20,7 +20,7 @@ type layout []field
 type field struct {
 	kind     fieldKind
 	size     int    // the size in bytes, if the kind is fixedField
-	items    layout // the layout of each element, if the kind is arrayField or structsField
+	items    layout // the layout of each element, if the kind is arrayField, structsField or optionalField
 	from, to int16
 }
 
@@ -31,7 +31,8 @@ const (
 	stringField
 	bytesField
 	arrayField
-	structsField // an array of structs; each ends with tags if scanner.flexible is set
+	structsField  // an array of structs; each ends with tags if scanner.flexible is set
+	optionalField // a byte that is -1 for null, and otherwise a struct
 )
 
 var (
@@ -49,6 +50,10 @@ func array(item field) field { return field{kind: arrayField, items: layout{item
 
 func structs(fields ...field) field {
 	return field{kind: structsField, items: fields, to: math.MaxInt16}
+}
+
+func optional(fields ...field) field {
+	return field{kind: optionalField, items: fields, to: math.MaxInt16}
 }
 
 func (f field) since(version int16) field {
@@ -82,6 +87,11 @@ func (s *scanner) fields(l layout) {
 			s.string()
 		case f.kind == bytesField:
 			s.take(s.length(4))
+		case f.kind == optionalField:
+			if present := s.take(1); len(present) == 1 && int8(present[0]) != -1 {
+				s.fields(f.items)
+				s.tags()
+			}
 		default:
 			for n := s.count(s.length(4)); n > 0 && !s.failed; n-- {
 				if s.fields(f.items); f.kind == structsField {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics"
 )
 
@@ -19,19 +20,48 @@ type listedTopic struct {
 	failure code
 }
 
+// name returns nil if an unknown topic was requested by its id.
+func (t listedTopic) name() *string {
+	if t.topic == nil {
+		return t.want.Topic
+	}
+	return &t.topic.Name
+}
+
+func (t listedTopic) id() [16]byte {
+	if t.topic == nil {
+		return t.want.TopicID
+	}
+	return topicID(t.topic)
+}
+
+func (t listedTopic) partitions() uint32 {
+	if t.topic == nil {
+		return 0
+	}
+	return t.topic.Partitions
+}
+
+// operations returns what a client may do with the topic.
+func (t listedTopic) operations(who access.Client) int32 {
+	if t.failure == topicAuthorizationFailed || t.failure == unknownTopicID {
+		return noOperations
+	}
+	return topicOperations(who, *t.name())
+}
+
 // metadataResponse encodes the response to a Metadata request.
 type metadataResponse struct {
 	encoder
-	version     int16
+	req         *kmsg.MetadataRequest
+	who         access.Client
 	correlation uint32
 	clusterID   string
 	view        view
+	placements  []placement
 	topics      []listedTopic
 	raftGroup   func(topics.Stream) uint64
 }
-
-// noOperations is what Kafka sends if it does not list the client's permissions.
-const noOperations = math.MinInt32
 
 // size returns the size of the response, without the field that states it.
 func (m *metadataResponse) size() (bytes int) {
@@ -43,7 +73,7 @@ func (m *metadataResponse) size() (bytes int) {
 	}
 	partition := measure(func() { m.partition(offsetsTopic, 0) }) // all have the same size
 	for _, t := range m.topics {
-		bytes += measure(func() { m.beginTopic(t); m.endTopic() }) + partition*int(t.partitions())
+		bytes += measure(func() { m.beginTopic(t); m.endTopic(t) }) + partition*int(t.partitions())
 	}
 	return bytes + measure(func() { m.begin(); m.end() })
 }
@@ -73,24 +103,17 @@ func (m *metadataResponse) send(write func([]byte) error) error {
 			}
 			m.partition(t.topic, p)
 		}
-		m.endTopic()
+		m.endTopic(t)
 	}
 	m.end()
 	return flush(1)
-}
-
-func (t listedTopic) partitions() uint32 {
-	if t.topic == nil {
-		return 0
-	}
-	return t.topic.Partitions
 }
 
 // begin encodes everything before the first topic.
 func (m *metadataResponse) begin() {
 	m.int32(int32(m.correlation))
 	m.tags()
-	if m.version >= 3 {
+	if m.req.Version >= 3 {
 		m.int32(0) // throttle time
 	}
 	m.length(len(m.view.up))
@@ -98,69 +121,74 @@ func (m *metadataResponse) begin() {
 		m.int32(int32(b.ID))
 		m.string(&b.Host)
 		m.int32(int32(b.Port))
-		if m.version >= 1 {
+		if m.req.Version >= 1 {
 			m.string(nil) // rack
 		}
 		m.tags()
 	}
-	if m.version >= 2 {
+	if m.req.Version >= 2 {
 		m.string(&m.clusterID)
 	}
-	if m.version >= 1 {
+	if m.req.Version >= 1 {
 		m.int32(m.view.controller)
 	}
 	m.length(len(m.topics))
 }
 
 func (m *metadataResponse) end() {
-	if m.version >= 8 && m.version <= 10 {
-		m.int32(noOperations)
+	if m.req.Version >= 8 && m.req.Version <= 10 {
+		operations := int32(noOperations)
+		if m.req.IncludeClusterAuthorizedOperations {
+			operations = clusterOperations(m.who)
+		}
+		m.int32(operations)
+	}
+	if m.req.Version >= 13 {
+		m.int16(none)
 	}
 	m.tags()
 }
 
 // beginTopic encodes everything of a topic before its first partition.
 func (m *metadataResponse) beginTopic(t listedTopic) {
-	var name *string
-	var id [16]byte
-	if t.topic != nil {
-		name, id = &t.topic.Name, topicID(t.topic)
-	} else if name, id = t.want.Topic, t.want.TopicID; name == nil && m.version < 12 {
+	name, id := t.name(), t.id()
+	if name == nil && m.req.Version < 12 {
 		name = new("")
 	}
 	m.int16(t.failure)
 	m.string(name)
-	if m.version >= 10 {
+	if m.req.Version >= 10 {
 		m.b = append(m.b, id[:]...)
 	}
-	if m.version >= 1 {
+	if m.req.Version >= 1 {
 		m.bool(t.topic == offsetsTopic)
 	}
 	m.length(int(t.partitions()))
 }
 
-func (m *metadataResponse) endTopic() {
-	if m.version >= 8 {
+func (m *metadataResponse) endTopic(t listedTopic) {
+	if m.req.IncludeTopicAuthorizedOperations {
+		m.int32(t.operations(m.who))
+	} else if m.req.Version >= 8 {
 		m.int32(noOperations)
 	}
 	m.tags()
 }
 
 func (m *metadataResponse) partition(t *topics.Topic, number uint32) {
-	l := m.view.leaders[m.raftGroup(t.Stream(number))]
-	failure, leader := none, int32(l.Node)
-	if l.Node == 0 {
-		failure, leader = leaderNotAvailable, -1
+	p, failure := m.placements[m.raftGroup(t.Stream(number))], none
+	if p.leader < 0 {
+		failure = leaderNotAvailable
 	}
 	m.int16(failure)
 	m.int32(int32(number))
-	m.int32(leader)
-	if m.version >= 7 {
-		m.int32(int32(l.Term))
+	m.int32(p.leader)
+	if m.req.Version >= 7 {
+		m.int32(p.epoch)
 	}
-	m.array(m.view.replicas)
-	m.array(m.view.online)
-	if m.version >= 5 {
+	m.array(p.replicas)
+	m.array(p.inSync)
+	if m.req.Version >= 5 {
 		m.array(m.view.offline)
 	}
 	m.tags()

@@ -202,7 +202,7 @@ func TestLoginWithARawToken(t *testing.T) {
 			b, err := c.readFrame()
 			if r.equal("response", fmt.Sprintf("%x %v", b, err), want); err == nil {
 				c.sent++
-				r.equal("code", ask[*kmsg.DescribeClusterResponse](c, &kmsg.DescribeClusterRequest{}).ErrorCode, none)
+				r.equal("code", ask[*kmsg.DescribeClusterResponse](c, sample(kmsg.DescribeCluster, 0)).ErrorCode, none)
 			}
 		}
 	})
