@@ -72,6 +72,7 @@ var doors = map[string][]string{
 	"google.golang.org/protobuf":              {"raftnode/…", "member/sim"}, // raft's messages are protocol buffers
 	"go.etcd.io/bbolt":                        {"controller/store/…", "cmd/internal/migrate"},
 	"github.com/twmb/franz-go/pkg/kmsg":       {"topics/kafka", "topics/bench", "member/sim", "cmd/cli"},
+	"github.com/xdg-go/scram":                 {"topics/kafka"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"topics/bench"},
 	"github.com/klauspost/compress":           {"topics/batch"},
 	"github.com/pierrec/lz4":                  {"topics/batch"},

@@ -56,10 +56,15 @@ func (g *Guard) IsTrusted(conn net.Conn) bool { return g.passwords == nil || g.i
 
 // HasPassword reports whether password is correct for the client with this name.
 func (g *Guard) HasPassword(name, password string) bool {
+	return g.isProven(name, func(right string) bool { return isEqual(right, password) })
+}
+
+func (g *Guard) isProven(name string, knows func(password string) bool) bool {
 	if g.passwords == nil || CheckName(name) != nil {
 		return false
 	}
-	return isEqual(g.passwords(name), password) || g.second != nil && isEqual(g.second(name), password)
+	first := g.passwords(name)
+	return knows(first) || g.second != nil && g.second(name) != first && knows(g.second(name))
 }
 
 func isEqual(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
@@ -75,10 +80,17 @@ func (g *Guard) ClientOn(conn net.Conn) Client {
 // LogIn returns the client with this name, or false if the password is wrong. Wrong passwords are
 // counted, and logged with the client's address.
 func (g *Guard) LogIn(name, password, addr string) (c Client, ok bool) {
-	switch {
-	case g.passwords == nil:
+	if g.passwords == nil {
 		return g.admit(Admin), true
-	case g.HasPassword(name, password):
+	}
+	return g.LogInWithProof(name, addr, func(right string) bool { return isEqual(right, password) })
+}
+
+// LogInWithProof is like LogIn, for a client that proves that it knows its password without sending
+// it. It calls knows with each password of the name, until that returns true. It always fails if the
+// Guard has no passwords.
+func (g *Guard) LogInWithProof(name, addr string, knows func(password string) bool) (c Client, ok bool) {
+	if g.isProven(name, knows) {
 		return g.admit(name), true
 	}
 	g.wrongPasswords.Add(1)

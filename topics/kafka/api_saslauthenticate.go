@@ -19,14 +19,14 @@ func init() {
 // authenticate answers a SaslAuthenticate request. After a failure, the connection is closed.
 func (c *conn) authenticate(ctx context.Context, h header, req *kmsg.SASLAuthenticateRequest) error {
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
-	resp.SASLAuthBytes = []byte{}
+	var reply string
 	var refused error
-	if c.sasl != saslStarted {
+	if !c.sasl.started() {
 		resp.ErrorCode, refused = illegalSASLState, clientErrorf("SaslAuthenticate must follow SaslHandshake")
-	} else if refused = c.logIn(req.SASLAuthBytes); refused != nil {
+	} else if reply, refused = c.takeToken(ctx, req.SASLAuthBytes); refused != nil {
 		resp.ErrorCode = saslAuthenticationFailed
 	}
-	if refused != nil {
+	if resp.SASLAuthBytes = []byte(reply); refused != nil {
 		resp.ErrorMessage = new(refused.Error())
 	}
 	if err := c.send(ctx, h, resp); err != nil {

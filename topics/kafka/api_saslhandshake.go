@@ -3,6 +3,8 @@ package kafka
 import (
 	"context"
 	"encoding/binary"
+	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -18,17 +20,17 @@ func init() {
 }
 
 // handshake answers a SaslHandshake request. With version 0 of that request, the client next sends
-// its name and password as raw bytes, without a request header. In that case handshake also reads
-// and checks them, and confirms the login with an empty response.
+// its tokens as raw bytes, without a request header. In that case handshake also reads and answers
+// them.
 func (c *conn) handshake(ctx context.Context, h header, req *kmsg.SASLHandshakeRequest) error {
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
-	resp.SupportedMechanisms = []string{plainMechanism}
+	resp.SupportedMechanisms = mechanisms
 	var refused error
 	switch {
-	case c.sasl != saslUnused:
+	case c.sasl.mechanism != "":
 		resp.ErrorCode, refused = illegalSASLState, clientErrorf("it has already logged in")
-	case req.Mechanism != plainMechanism:
-		resp.ErrorCode, refused = unsupportedSASLMechanism, clientErrorf("the SASL mechanism %.40q is not supported; set sasl.mechanism=PLAIN", req.Mechanism)
+	case !slices.Contains(mechanisms, req.Mechanism):
+		resp.ErrorCode, refused = unsupportedSASLMechanism, clientErrorf("the SASL mechanism %.40q is not supported; set sasl.mechanism to one of %s", req.Mechanism, strings.Join(mechanisms, ", "))
 	}
 	if err := c.send(ctx, h, resp); err != nil {
 		return err
@@ -36,18 +38,21 @@ func (c *conn) handshake(ctx context.Context, h header, req *kmsg.SASLHandshakeR
 	if refused != nil {
 		return refused
 	}
-	c.sasl = saslStarted
-	if req.Version > 0 {
-		return nil
+	c.sasl.mechanism = req.Mechanism
+	for req.Version == 0 && !c.sasl.done {
+		token, err := c.readToken(ctx)
+		if err != nil {
+			return err
+		}
+		reply, err := c.takeToken(ctx, token)
+		if err != nil {
+			return err
+		}
+		if err := c.write(append(binary.BigEndian.AppendUint32(nil, uint32(len(reply))), reply...), nil); err != nil {
+			return err
+		}
 	}
-	token, err := c.readToken(ctx)
-	if err == nil {
-		err = c.logIn(token)
-	}
-	if err != nil {
-		return err
-	}
-	return c.write(make([]byte, 4), nil)
+	return nil
 }
 
 func (c *conn) readToken(ctx context.Context) ([]byte, error) {

@@ -175,7 +175,7 @@ func TestFailedLoginsCloseTheConnection(t *testing.T) {
 			req  kmsg.Request
 			want string
 		}{
-			{r.stranger(), &kmsg.SASLHandshakeRequest{Mechanism: "SCRAM-SHA-256"}, "{ErrorCode:33 SupportedMechanisms:[PLAIN]}"},
+			{r.stranger(), &kmsg.SASLHandshakeRequest{Mechanism: "GSSAPI"}, "{ErrorCode:33 SupportedMechanisms:[PLAIN SCRAM-SHA-256 SCRAM-SHA-512]}"},
 			{r.stranger(), &kmsg.SASLAuthenticateRequest{SASLAuthBytes: plainToken("shop", password)}, "{ErrorCode:34 "},
 			{r.logIn("shop"), &kmsg.SASLHandshakeRequest{Mechanism: plainMechanism}, "{ErrorCode:34 "},
 		} {

@@ -103,6 +103,7 @@ type Server struct {
 	groupsc     chan struct{} // signals that the coordinator may have loaded a group
 	open        atomic.Int64  // the number of open connections
 	strangers   strangers
+	scramKeys   *scramKeys
 	confirmer   *confirmer
 	writers     writers
 	missing     missingFeatures
@@ -119,6 +120,7 @@ func New(o Options) *Server {
 	s.searches, s.unpackers = web.NewBudget(maxSearches), web.NewBudget(runtime.GOMAXPROCS(0))
 	s.requests, s.arriving, s.sending = o.Shared.Budgets()
 	s.decoded = web.NewBudget(int(s.requests.Total() / 4))
+	s.scramKeys = newSCRAMKeys()
 	s.confirmer = newConfirmer(o)
 	s.coordinator = NewCoordinator(CoordinatorOptions{Backend: o.Backend, Shards: o.Shards, Mono: o.Clock.Mono, Logger: s.log, InitialRebalanceDelay: o.InitialRebalanceDelay})
 	return s
