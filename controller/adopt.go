@@ -81,11 +81,11 @@ func (p prober) portsFree(ctx context.Context, cluster *v1alpha1.ClusterSpec, sp
 
 // checkPorts is like portsFree, and also reports whether the node itself uses its ports.
 func (p prober) checkPorts(ctx context.Context, cluster *v1alpha1.ClusterSpec, spec v1alpha1.NodeSpec) (running bool, err error) {
-	for _, each := range []struct {
-		network string
-		port    int
-	}{{"tcp", spec.Port}, {"tcp", spec.PeerPort}, {"udp", spec.PeerPort}, {"tcp", spec.HTTPPort}, {"tcp", spec.KafkaPort}} {
-		err := portFree(p.procs, spec, each.network, each.port)
+	for _, port := range spec.Ports().All() {
+		err := portFree(p.procs, spec, "tcp", port)
+		if err == nil && port == spec.PeerPort {
+			err = portFree(p.procs, spec, "udp", port)
+		}
 		if err == nil {
 			continue
 		}
@@ -99,8 +99,11 @@ func (p prober) checkPorts(ctx context.Context, cluster *v1alpha1.ClusterSpec, s
 	return false, nil
 }
 
-// errKafkaPort is the advice in the error for a Kafka port that is in use.
-var errKafkaPort = errors.New("stop it or choose another kafkaPort")
+// The advice in the error for a Kafka port that is in use.
+var (
+	errKafkaPort         = errors.New("stop it or choose another kafkaPort")
+	errKafkaInternalPort = errors.New("stop it or choose another kafkaInternalPort")
+)
 
 // portFree returns an error if any process uses this port of the node.
 func portFree(procs proc.Processes, spec v1alpha1.NodeSpec, network string, port int) error {
@@ -108,8 +111,11 @@ func portFree(procs proc.Processes, spec v1alpha1.NodeSpec, network string, port
 	if pe := (*proc.PortError)(nil); !errors.As(err, &pe) || !pe.InUse {
 		return err
 	}
-	if port == spec.KafkaPort {
+	switch port {
+	case spec.KafkaPort:
 		return fmt.Errorf("%w; %w", err, errKafkaPort)
+	case spec.KafkaInternalPort:
+		return fmt.Errorf("%w; %w", err, errKafkaInternalPort)
 	}
 	return fmt.Errorf("%w; stop it or choose another port", err)
 }

@@ -197,6 +197,8 @@ func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 			field := "port"
 			if errors.Is(err, errKafkaPort) {
 				field = "kafkaPort"
+			} else if errors.Is(err, errKafkaInternalPort) {
+				field = "kafkaInternalPort"
 			}
 			errs = append(errs, v1alpha1.FieldError{Field: fmt.Sprintf("spec.nodes[%d].%s", i, field), Message: err.Error()})
 		}

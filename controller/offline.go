@@ -131,7 +131,7 @@ func (s *offline) Preview(ctx context.Context, cl *v1alpha1.Cluster) (v1alpha1.O
 }
 
 func (s *offline) portsInUse(n v1alpha1.NodeSpec) (reasons []string) {
-	for _, port := range []int{n.Port, n.PeerPort, n.HTTPPort, n.KafkaPort} {
+	for _, port := range n.Ports().All() {
 		if err := s.o.Processes.CheckPort("tcp", nodeapi.Address(n, port)); err != nil {
 			reasons = append(reasons, fmt.Sprintf("%s: %v", n.ID, err))
 		}

@@ -36,7 +36,7 @@ func (c *Controller) checkNewPorts(cl, old *v1alpha1.Cluster) v1alpha1.FieldErro
 }
 
 // portFields are the names of the ports, in the order of Ports.All.
-var portFields = []string{"port", "peerPort", "httpPort", "kafkaPort"}
+var portFields = []string{"port", "peerPort", "httpPort", "kafkaPort", "kafkaInternalPort"}
 
 // taken returns an error for each node with a new port that is in use, even by another node of the
 // cluster that is about to give it up. Nodes restart one at a time, so the first of the two would wait
@@ -44,8 +44,9 @@ var portFields = []string{"port", "peerPort", "httpPort", "kafkaPort"}
 func (p portChange) taken(free func(n v1alpha1.NodeSpec, network string, port int) error) (errs v1alpha1.FieldErrors) {
 	for i, n := range p.cl.Spec.Nodes {
 		was, _ := p.old.Spec.Node(n.ID)
+		before := was.Ports().All()
 		for j, port := range n.Ports().All() {
-			if n.Stopped || port == was.Ports().All()[j] {
+			if n.Stopped || j < len(before) && port == before[j] {
 				continue
 			}
 			var err error

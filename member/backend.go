@@ -85,7 +85,8 @@ func (b nodeBackend) Brokers() []kafka.Broker {
 		if spec.Host == "" {
 			continue
 		}
-		broker := kafka.Broker{ID: int(m.Number()), Advertised: spec.KafkaAdvertise != "", Up: m.Name == b.n.o.Node || b.n.links.isUp(m.Number()),
+		broker := kafka.Broker{ID: int(m.Number()), InternalHost: spec.Host, InternalPort: spec.KafkaInternalPort,
+			Advertised: spec.KafkaAdvertise != "", Up: m.Name == b.n.o.Node || b.n.links.isUp(m.Number()),
 			Joining: m.State == topics.NodeJoining, Leaving: m.State == topics.NodeLeaving}
 		broker.Host, broker.Port = spec.KafkaAddress()
 		brokers = append(brokers, broker)

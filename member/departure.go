@@ -128,10 +128,10 @@ func (o Options) withOwnAddress() (Options, error) {
 // specOf returns a node's name and address as a cluster's spec has them.
 func specOf(name string, a topics.Address) v1alpha1.NodeSpec {
 	return v1alpha1.NodeSpec{ID: name, Host: a.Host, Port: int(a.Port), PeerPort: int(a.PeerPort),
-		HTTPPort: int(a.HTTPPort), KafkaPort: int(a.KafkaPort), KafkaAdvertise: a.KafkaAdvertise}
+		HTTPPort: int(a.HTTPPort), KafkaPort: int(a.KafkaPort), KafkaInternalPort: int(a.KafkaInternalPort), KafkaAdvertise: a.KafkaAdvertise}
 }
 
 func addressOf(s v1alpha1.NodeSpec) topics.Address {
 	return topics.Address{Host: s.Host, Port: uint16(s.Port), PeerPort: uint16(s.PeerPort),
-		HTTPPort: uint16(s.HTTPPort), KafkaPort: uint16(s.KafkaPort), KafkaAdvertise: s.KafkaAdvertise}
+		HTTPPort: uint16(s.HTTPPort), KafkaPort: uint16(s.KafkaPort), KafkaInternalPort: uint16(s.KafkaInternalPort), KafkaAdvertise: s.KafkaAdvertise}
 }

@@ -430,7 +430,7 @@ func (n *node) run(ctx context.Context) (err error) {
 	serving, stop := context.WithCancel(hard)
 	defer stop()
 	kafkaServer := kafka.New(kafka.Options{
-		Backend: nodeBackend{e, n}, Shared: srv, Clock: n.clock, Logger: n.log, Guard: n.guard, MaxConnections: kafkas,
+		Backend: nodeBackend{e, n}, Shared: srv, Clock: n.clock, Logger: n.log, Guard: n.guard, MaxConnections: kafkas, Internal: n.ports.kafkaInternal,
 		ClusterID: e.member.ClusterID, Node: int(raftnode.NodeOf(e.id)), Shards: e.layout().Shards(), Retention: n.o.Cluster.Spec.Retention,
 		NoAutoCreate: !n.o.Cluster.Spec.AutoCreateTopics, InitialRebalanceDelay: n.o.Cluster.Spec.InitialRebalanceDelay.Duration(),
 	})

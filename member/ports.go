@@ -17,6 +17,7 @@ import (
 // ports are the listeners of a node. The peer port is open for TCP and UDP.
 type ports struct {
 	client, peer, http, kafka net.Listener
+	kafkaInternal             net.Listener // nil if the node has no kafkaInternalPort
 	packets                   *net.UDPConn
 }
 
@@ -79,6 +80,12 @@ func (n *node) listen(ctx context.Context) error {
 			p.kafka, err = forClients(addr, n.self.KafkaPort)
 			return err
 		}},
+		{"kafkaInternalPort", n.self.KafkaInternalPort, func(addr string) (err error) {
+			if n.self.KafkaInternalPort != 0 {
+				p.kafkaInternal, err = forClients(addr, n.self.KafkaPort) // the protocol of kafkaPort is the right one here
+			}
+			return err
+		}},
 	} {
 		if err := l.open(net.JoinHostPort(n.self.Host, strconv.Itoa(l.port))); err != nil {
 			p.close()
@@ -90,7 +97,7 @@ func (n *node) listen(ctx context.Context) error {
 
 // close closes all ports, and returns when they are free.
 func (p ports) close() {
-	for _, ln := range []net.Listener{p.client, p.peer, p.http, p.kafka} {
+	for _, ln := range []net.Listener{p.client, p.peer, p.http, p.kafka, p.kafkaInternal} {
 		if ln != nil {
 			_ = ln.Close()
 		}

@@ -92,7 +92,7 @@ func (e *Engine) describeLayout(l *topics.Layout) nodestatus.Layout {
 
 func describeAddress(name string, a topics.Address) nodestatus.NodeAddress {
 	return nodestatus.NodeAddress{ID: name, Host: a.Host, Port: int(a.Port), PeerPort: int(a.PeerPort),
-		HTTPPort: int(a.HTTPPort), KafkaPort: int(a.KafkaPort), KafkaAdvertise: a.KafkaAdvertise}
+		HTTPPort: int(a.HTTPPort), KafkaPort: int(a.KafkaPort), KafkaInternalPort: int(a.KafkaInternalPort), KafkaAdvertise: a.KafkaAdvertise}
 }
 
 // wantedAddresses returns the nodes that clients should use.
@@ -120,7 +120,7 @@ func (e *Engine) ChangeLayout(ctx context.Context, to nodestatus.LayoutChange, d
 	l, change := movingNode{e}.Layout(), topics.LayoutChange{Revision: to.Revision}
 	for _, n := range to.Nodes {
 		change.Nodes = append(change.Nodes, topics.WantedNode{Name: n.ID, Address: topics.Address{Host: n.Host, Port: uint16(n.Port),
-			PeerPort: uint16(n.PeerPort), HTTPPort: uint16(n.HTTPPort), KafkaPort: uint16(n.KafkaPort), KafkaAdvertise: n.KafkaAdvertise}})
+			PeerPort: uint16(n.PeerPort), HTTPPort: uint16(n.HTTPPort), KafkaPort: uint16(n.KafkaPort), KafkaInternalPort: uint16(n.KafkaInternalPort), KafkaAdvertise: n.KafkaAdvertise}})
 	}
 	if change.Revision <= l.Revision && e.hasNodes(&l, change) {
 		return e.describeLayout(&l), nil

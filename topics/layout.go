@@ -46,19 +46,20 @@ func (s NodeState) Wanted() bool { return s == NodeMember || s == NodeJoining }
 
 // Address is where a node listens. The catalogue has it only for nodes that a Layout command listed.
 type Address struct {
-	Host           string `json:"host"`
-	Port           uint16 `json:"port"`
-	PeerPort       uint16 `json:"peerPort"`
-	HTTPPort       uint16 `json:"httpPort"`
-	KafkaPort      uint16 `json:"kafkaPort"`
-	KafkaAdvertise string `json:"kafkaAdvertise,omitempty"`
+	Host              string `json:"host"`
+	Port              uint16 `json:"port"`
+	PeerPort          uint16 `json:"peerPort"`
+	HTTPPort          uint16 `json:"httpPort"`
+	KafkaPort         uint16 `json:"kafkaPort"`
+	KafkaAdvertise    string `json:"kafkaAdvertise,omitempty"`
+	KafkaInternalPort uint16 `json:"kafkaInternalPort,omitempty"`
 }
 
 const maxHostBytes = 1024
 
 func (a *Address) fields(x *coder) {
 	x.str(&a.Host, maxHostBytes)
-	for _, port := range []*uint16{&a.Port, &a.PeerPort, &a.HTTPPort, &a.KafkaPort} {
+	for _, port := range []*uint16{&a.Port, &a.PeerPort, &a.HTTPPort, &a.KafkaPort, &a.KafkaInternalPort} {
 		x.u16(port)
 	}
 	x.str(&a.KafkaAdvertise, maxHostBytes)

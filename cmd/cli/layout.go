@@ -256,7 +256,11 @@ func (c *layoutChange) instructions() (lines []string) {
 			continue
 		}
 		if c.file == "" {
-			lines = append(lines, fmt.Sprintf("Add to the cluster file: {id: %s, host: %q, port: %d, peerPort: %d, httpPort: %d, kafkaPort: %d}", n.ID, n.Host, n.Port, n.PeerPort, n.HTTPPort, n.KafkaPort))
+			fields := fmt.Sprintf("id: %s, host: %q, port: %d, peerPort: %d, httpPort: %d, kafkaPort: %d", n.ID, n.Host, n.Port, n.PeerPort, n.HTTPPort, n.KafkaPort)
+			if n.KafkaInternalPort != 0 {
+				fields += fmt.Sprint(", kafkaInternalPort: ", n.KafkaInternalPort)
+			}
+			lines = append(lines, "Add to the cluster file: {"+fields+"}")
 		}
 		file := c.file
 		if isMissing(file) { // or standard input

@@ -116,6 +116,9 @@ type NodeSpec struct {
 	// KafkaAdvertise is the host:port at which Kafka clients reach the node. It is needed only if
 	// they cannot use Host and KafkaPort, for example because the node is behind a forwarded port.
 	KafkaAdvertise string `json:"kafkaAdvertise,omitempty"`
+	// KafkaInternalPort is an optional second port for Kafka clients. Its clients are given each
+	// node's Host and KafkaInternalPort, regardless of KafkaAdvertise.
+	KafkaInternalPort int `json:"kafkaInternalPort,omitempty" written:"positive"`
 	// Stopped keeps the node's process stopped.
 	Stopped bool `json:"stopped"`
 	// Labels are for the user's own notes, and for selecting nodes with "wiberctl get -l".

@@ -158,7 +158,7 @@ func FreePorts(host string, from Ports, step int, nodes []NodeSpec, portFree fun
 		}
 	}
 	inUse := func(port int) bool { return taken[newSocket(host, port)] || portFree != nil && !portFree(host, port) }
-	for p := from; slices.Max(p.All()) <= maxPort; p = (Ports{p.Port + step, p.PeerPort + step, p.HTTPPort + step, p.KafkaPort + step}) {
+	for p := from; slices.Max(p.All()) <= maxPort; p = p.plus(step) {
 		if !slices.ContainsFunc(p.All(), inUse) {
 			return p, true
 		}

@@ -31,6 +31,8 @@ type NodeTemplate struct {
 	// KafkaAdvertise is the host:port at which Kafka clients reach each node, if they cannot use
 	// Host and KafkaPort. It must contain {ordinal}, as in kafka-{ordinal}.example.com:9092.
 	KafkaAdvertise string `json:"kafkaAdvertise,omitempty"`
+	// KafkaInternalPort is an optional second port, for Kafka clients that should use Host.
+	KafkaInternalPort int `json:"kafkaInternalPort,omitempty" written:"positive"`
 }
 
 // IsZero reports whether there is no template.
@@ -39,7 +41,7 @@ func (t NodeTemplate) IsZero() bool { return t == NodeTemplate{} }
 // Node returns the node with an ordinal, with all of its ports.
 func (t NodeTemplate) Node(ordinal int) NodeSpec {
 	fill := strings.NewReplacer(ordinalMark, strconv.Itoa(ordinal)).Replace
-	n := NodeSpec{ID: fill(t.ID), Host: fill(t.Host), KafkaAdvertise: fill(t.KafkaAdvertise)}.WithPorts(Ports{t.Port, t.PeerPort, t.HTTPPort, t.KafkaPort})
+	n := NodeSpec{ID: fill(t.ID), Host: fill(t.Host), KafkaAdvertise: fill(t.KafkaAdvertise)}.WithPorts(Ports{t.Port, t.PeerPort, t.HTTPPort, t.KafkaPort, t.KafkaInternalPort})
 	n.derivePorts()
 	return n
 }

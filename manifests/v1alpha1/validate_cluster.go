@@ -95,6 +95,17 @@ func (s *ClusterSpec) validateNodes(errs *FieldErrors) {
 	}
 	s.validateCollisions(errs, map[socket]string{})
 	s.validateAdvertised(errs)
+	s.validateInternalPorts(errs)
+}
+
+// validateInternalPorts requires kafkaInternalPort for all nodes or for none, because a Kafka client
+// connects to all nodes.
+func (s *ClusterSpec) validateInternalPorts(errs *FieldErrors) {
+	with := slices.IndexFunc(s.Nodes, func(n NodeSpec) bool { return n.KafkaInternalPort != 0 })
+	without := slices.IndexFunc(s.Nodes, func(n NodeSpec) bool { return n.KafkaInternalPort == 0 })
+	if with >= 0 && without >= 0 {
+		errs.add(fmt.Sprintf("spec.nodes[%d].kafkaInternalPort", without), "is missing, but spec.nodes[%d] has one; set it for all nodes or for none", with)
+	}
 }
 
 // validateAdvertised checks the field kafkaAdvertise of each node. No two nodes may have the same
@@ -168,16 +179,20 @@ func (s *ClusterSpec) validateReplication(errs *FieldErrors) {
 type nodePort struct {
 	name    string // name of the port's field in a manifest
 	number  int
-	derived int // added to the client port to get this port's default; 0 for the client port
+	derived int // added to the client port to get this port's default; 0 if the port has no default
 }
 
 func (n *NodeSpec) ports() []nodePort {
-	return []nodePort{
+	all := []nodePort{
 		{"port", n.Port, 0},
 		{"peerPort", n.PeerPort, PeerPortOffset},
 		{"httpPort", n.HTTPPort, HTTPPortOffset},
 		{"kafkaPort", n.KafkaPort, KafkaPortOffset},
 	}
+	if n.KafkaInternalPort != 0 {
+		all = append(all, nodePort{"kafkaInternalPort", n.KafkaInternalPort, 0})
+	}
+	return all
 }
 
 // isDerived reports whether a port has its default value. The default is derived from the node's

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"runtime"
@@ -52,6 +53,10 @@ type Broker struct {
 	Up         bool // true if the broker is this node, or if this node is connected to it
 	// Joining is set while the node copies its replicas, and Leaving while it hands them over.
 	Joining, Leaving bool
+	// InternalHost and InternalPort are the address for the clients of Options.Internal. The port is
+	// 0 if the node has no such address.
+	InternalHost string
+	InternalPort int
 }
 
 // Shared is what the Kafka port shares with the node's other client ports: the memory budgets and
@@ -92,9 +97,12 @@ type Options struct {
 	// MaxConnections limits the open connections. At the limit, a new connection replaces one that
 	// has not logged in yet. If all have logged in, the new connection is closed at once.
 	MaxConnections int
+	// Internal is an optional listener on a second TCP port, which Serve also serves and closes. Its
+	// clients get the brokers' internal addresses.
+	Internal net.Listener
 }
 
-// Server serves the Kafka protocol on one port.
+// Server serves the Kafka protocol.
 type Server struct {
 	o           Options
 	backend     Backend
@@ -136,17 +144,24 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	hard, cut := context.WithCancel(context.WithoutCancel(ctx))
 	defer cut()
 	ctx, drain := context.WithCancel(ctx)
-	defer context.AfterFunc(ctx, func() { ln.Close() })()
 	var wg sync.WaitGroup
 	wg.Go(func() { s.groupLoop(ctx) })
-	err := web.Acceptor{
-		Limit: s.o.MaxConnections, Group: &wg, Clock: s.o.Clock, Logger: s.log,
-		Serve: func(nc net.Conn) { s.serveClient(ctx, hard, nc) },
-	}.Run(ctx, ln)
-	drain()
+	accept := func(ln net.Listener) error {
+		defer context.AfterFunc(ctx, func() { ln.Close() })()
+		defer drain()
+		return web.Acceptor{
+			Limit: s.o.MaxConnections, Group: &wg, Clock: s.o.Clock, Logger: s.log,
+			Serve: func(nc net.Conn) { s.serveClient(ctx, hard, nc) },
+		}.Run(ctx, ln)
+	}
+	var internalErr error
+	if s.o.Internal != nil {
+		wg.Go(func() { internalErr = accept(s.o.Internal) })
+	}
+	err := accept(ln)
 	defer s.o.Clock.AfterFunc(drainTimeout, cut).Stop()
 	wg.Wait()
-	return err
+	return errors.Join(err, internalErr)
 }
 
 // serveClient serves a connection if there is room for it under Options.MaxConnections.

@@ -61,19 +61,25 @@ func (c *conn) view() view {
 	return v
 }
 
-// brokers returns all nodes with the addresses at which this client can reach them.
+// brokers returns all nodes with the addresses at which this client can reach them. They depend
+// on the port to which it has connected.
 //
 // A client that connects to a loopback address may be using a forwarded port, and may then be
 // unable to resolve the nodes' host names. So if all nodes are on this machine, their host is
 // replaced with the IP address to which the client has connected. If some nodes are on other
 // machines, the client needs their real addresses anyway, and nothing is replaced.
 func (c *conn) brokers() []Broker {
-	all := c.backend.Brokers()
+	all := slices.Clone(c.backend.Brokers())
 	local, ok := c.nc.LocalAddr().(*net.TCPAddr)
+	internal := ok && c.o.Internal != nil && local.Port == c.o.Internal.Addr().(*net.TCPAddr).Port
+	for i, b := range all {
+		if internal && b.InternalPort != 0 {
+			all[i].Host, all[i].Port, all[i].Advertised = b.InternalHost, b.InternalPort, false
+		}
+	}
 	if !ok || !local.IP.IsLoopback() || slices.ContainsFunc(all, func(b Broker) bool { return b.Advertised || b.Host != all[0].Host }) {
 		return all
 	}
-	all = slices.Clone(all)
 	for i := range all {
 		if all[i].Host != "localhost" {
 			all[i].Host = local.IP.String()

@@ -36,13 +36,14 @@ const (
 
 // NodeAddress is a node's name and address. The fields are those of a node in a Cluster's spec.
 type NodeAddress struct {
-	ID             string `json:"id"`
-	Host           string `json:"host"`
-	Port           int    `json:"port"`
-	PeerPort       int    `json:"peerPort"`
-	HTTPPort       int    `json:"httpPort"`
-	KafkaPort      int    `json:"kafkaPort"`
-	KafkaAdvertise string `json:"kafkaAdvertise,omitempty"`
+	ID                string `json:"id"`
+	Host              string `json:"host"`
+	Port              int    `json:"port"`
+	PeerPort          int    `json:"peerPort"`
+	HTTPPort          int    `json:"httpPort"`
+	KafkaPort         int    `json:"kafkaPort"`
+	KafkaAdvertise    string `json:"kafkaAdvertise,omitempty"`
+	KafkaInternalPort int    `json:"kafkaInternalPort,omitempty"`
 }
 
 // LayoutChange is the body of PUT /v1/layout.

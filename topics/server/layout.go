@@ -84,7 +84,7 @@ func decodeLayout(body []byte) (change nodestatus.LayoutChange, err error) {
 	c.Name = "layout"
 	for _, n := range change.Nodes {
 		c.Spec.Nodes = append(c.Spec.Nodes, v1alpha1.NodeSpec{ID: n.ID, Host: n.Host, Port: n.Port,
-			PeerPort: n.PeerPort, HTTPPort: n.HTTPPort, KafkaPort: n.KafkaPort, KafkaAdvertise: n.KafkaAdvertise})
+			PeerPort: n.PeerPort, HTTPPort: n.HTTPPort, KafkaPort: n.KafkaPort, KafkaInternalPort: n.KafkaInternalPort, KafkaAdvertise: n.KafkaAdvertise})
 	}
 	c.Default()
 	if errs := c.Validate(); len(errs) > 0 {

@@ -180,10 +180,12 @@ func (v *Survey) MessageBytes() (most *uint64) {
 
 // SpecOf returns a node's address as an entry of a cluster's spec.
 func SpecOf(n nodestatus.NodeAddress) v1alpha1.NodeSpec {
-	return v1alpha1.NodeSpec{ID: n.ID, Host: n.Host, Port: n.Port, PeerPort: n.PeerPort, HTTPPort: n.HTTPPort, KafkaPort: n.KafkaPort, KafkaAdvertise: n.KafkaAdvertise}
+	return v1alpha1.NodeSpec{ID: n.ID, Host: n.Host, Port: n.Port, PeerPort: n.PeerPort, HTTPPort: n.HTTPPort, KafkaPort: n.KafkaPort,
+		KafkaInternalPort: n.KafkaInternalPort, KafkaAdvertise: n.KafkaAdvertise}
 }
 
 // AddressOf is the inverse of SpecOf.
 func AddressOf(n v1alpha1.NodeSpec) nodestatus.NodeAddress {
-	return nodestatus.NodeAddress{ID: n.ID, Host: n.Host, Port: n.Port, PeerPort: n.PeerPort, HTTPPort: n.HTTPPort, KafkaPort: n.KafkaPort, KafkaAdvertise: n.KafkaAdvertise}
+	return nodestatus.NodeAddress{ID: n.ID, Host: n.Host, Port: n.Port, PeerPort: n.PeerPort, HTTPPort: n.HTTPPort, KafkaPort: n.KafkaPort,
+		KafkaInternalPort: n.KafkaInternalPort, KafkaAdvertise: n.KafkaAdvertise}
 }

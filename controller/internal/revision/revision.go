@@ -114,7 +114,14 @@ func restored(spec, revision *v1alpha1.ClusterSpec) v1alpha1.ClusterSpec {
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
 		if was, ok := revision.Node(n.ID); ok {
-			n.Port, n.PeerPort, n.HTTPPort, n.KafkaPort, n.KafkaAdvertise = was.Port, was.PeerPort, was.HTTPPort, was.KafkaPort, was.KafkaAdvertise
+			*n = n.WithPorts(was.Ports())
+			n.KafkaAdvertise = was.KafkaAdvertise
+		}
+	}
+	// Either all nodes have a kafkaInternalPort or none, and the revision may not have all nodes.
+	if slices.ContainsFunc(s.Nodes, func(n v1alpha1.NodeSpec) bool { return n.KafkaInternalPort == 0 }) {
+		for i := range s.Nodes {
+			s.Nodes[i].KafkaInternalPort = 0
 		}
 	}
 	return s
@@ -123,7 +130,7 @@ func restored(spec, revision *v1alpha1.ClusterSpec) v1alpha1.ClusterSpec {
 // samePorts reports whether the nodes that are in both specs have the same ports.
 func samePorts(revision, spec *v1alpha1.ClusterSpec) bool {
 	return slices.EqualFunc(restored(spec, revision).Nodes, spec.Nodes, func(a, b v1alpha1.NodeSpec) bool {
-		return a.Port == b.Port && a.PeerPort == b.PeerPort && a.HTTPPort == b.HTTPPort && a.KafkaPort == b.KafkaPort && a.KafkaAdvertise == b.KafkaAdvertise
+		return a.Ports() == b.Ports() && a.KafkaAdvertise == b.KafkaAdvertise
 	})
 }
 

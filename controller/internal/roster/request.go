@@ -119,5 +119,5 @@ func Change(spec *v1alpha1.ClusterSpec, revision uint64) nodestatus.LayoutChange
 
 func address(n v1alpha1.NodeSpec) nodestatus.NodeAddress {
 	return nodestatus.NodeAddress{ID: n.ID, Host: n.Host, KafkaAdvertise: n.KafkaAdvertise,
-		Port: n.Port, PeerPort: n.PeerPort, HTTPPort: n.HTTPPort, KafkaPort: n.KafkaPort}
+		Port: n.Port, PeerPort: n.PeerPort, HTTPPort: n.HTTPPort, KafkaPort: n.KafkaPort, KafkaInternalPort: n.KafkaInternalPort}
 }

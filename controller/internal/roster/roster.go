@@ -122,7 +122,7 @@ func (r *Roster) compare(cl *v1alpha1.Cluster, layout *nodestatus.Layout, known 
 	for _, n := range layout.Nodes {
 		if n.State != nodestatus.Removed {
 			r.add(entry(v1alpha1.NodeSpec{ID: n.ID, Host: n.Host, KafkaAdvertise: n.KafkaAdvertise,
-				Port: n.Port, PeerPort: n.PeerPort, HTTPPort: n.HTTPPort, KafkaPort: n.KafkaPort}, false))
+				Port: n.Port, PeerPort: n.PeerPort, HTTPPort: n.HTTPPort, KafkaPort: n.KafkaPort, KafkaInternalPort: n.KafkaInternalPort}, false))
 		}
 	}
 }

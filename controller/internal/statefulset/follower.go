@@ -265,7 +265,8 @@ func setNodes(cl *v1alpha1.Cluster, nodes []v1alpha1.NodeSpec) {
 
 func specsOf(addresses []nodestatus.NodeAddress) (nodes []v1alpha1.NodeSpec) {
 	for _, a := range addresses {
-		nodes = append(nodes, v1alpha1.NodeSpec{ID: a.ID, Host: a.Host, Port: a.Port, PeerPort: a.PeerPort, HTTPPort: a.HTTPPort, KafkaPort: a.KafkaPort, KafkaAdvertise: a.KafkaAdvertise})
+		nodes = append(nodes, v1alpha1.NodeSpec{ID: a.ID, Host: a.Host, Port: a.Port, PeerPort: a.PeerPort, HTTPPort: a.HTTPPort, KafkaPort: a.KafkaPort,
+			KafkaInternalPort: a.KafkaInternalPort, KafkaAdvertise: a.KafkaAdvertise})
 	}
 	return nodes
 }

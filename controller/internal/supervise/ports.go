@@ -19,6 +19,9 @@ func (n *Node) ports() v1alpha1.Ports {
 	if len(recorded) > 3 { // release 21388d6d has no Kafka port
 		ports.KafkaPort = recorded[3]
 	}
+	if len(recorded) > 4 {
+		ports.KafkaInternalPort = recorded[4]
+	}
 	return ports
 }
 

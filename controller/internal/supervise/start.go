@@ -105,7 +105,7 @@ func (n *Node) describeRun(s *step) {
 	run := &n.Record
 	run.StartedAt = s.now.Wall
 	run.DataDir, run.LogFile = dataDir(s.Object, n.Spec.ID), datadir.LogFile(s.Object.Spec.DataRoot, n.Spec.ID)
-	run.Ports = []int{n.Spec.Port, n.Spec.PeerPort, n.Spec.HTTPPort, n.Spec.KafkaPort}
+	run.Ports = n.Spec.Ports().All()
 	run.Address = n.place.address
 	run.Settings, run.Revision, run.Generation = s.settings, s.rollout.hash, s.Object.Generation
 	run.AddressHash = n.Spec.AddressHash()

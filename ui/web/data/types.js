@@ -4,7 +4,7 @@
 /**
  * @typedef {{name: string, namespace?: string, uid?: string, generation?: number, resourceVersion?: string, labels?: Record<string, string>, annotations?: Record<string, string>}} Metadata
  * @typedef {{type: string, status: string, reason: string, message: string, observedGeneration?: number, lastTransitionTime?: string}} Condition
- * @typedef {{port: number, peerPort: number, httpPort: number, kafkaPort: number}} Ports
+ * @typedef {{port: number, peerPort: number, httpPort: number, kafkaPort: number, kafkaInternalPort?: number}} Ports
  * @typedef {Ports & {id: string, host: string, kafkaAdvertise?: string, stopped?: boolean}} NodeSpec
  * @typedef {{state: 'joining' | 'leaving' | 'unlisted', percent?: number, waiting?: string}} Membership
  * @typedef {{phase?: string, reason?: string, pid?: number, version?: string, program?: string, revision?: number, outdated?: boolean, leaderOf?: string[], ports?: Ports, membership?: Membership, conditions?: Condition[]}} NodeStatus

@@ -68,8 +68,11 @@ function ChangeDialog({ title, change, yes, kind, close, children }) {
   </form><//>`;
 }
 
-/** @type {['port' | 'peerPort' | 'httpPort' | 'kafkaPort', string][]} */
-const ports = [['port', 'Client port'], ['peerPort', 'Peer port'], ['httpPort', 'HTTP port'], ['kafkaPort', 'Kafka port']];
+/** @type {['port' | 'peerPort' | 'httpPort' | 'kafkaPort' | 'kafkaInternalPort', string][]} */
+const ports = [['port', 'Client port'], ['peerPort', 'Peer port'], ['httpPort', 'HTTP port'], ['kafkaPort', 'Kafka port'], ['kafkaInternalPort', 'Internal Kafka port']];
+
+/** Returns the ports that a new node needs. It has an internal Kafka port only if the other nodes do. */
+const portsOf = (/** @type {NodeSpec} */ node) => ports.filter(([name]) => name !== 'kafkaInternalPort' || name in node);
 
 /**
  * @param {{node: NodeSpec, label: string, edit: (node: NodeSpec) => void}} props
@@ -81,7 +84,7 @@ function NodeFields({ node, label, edit }) {
     onInput=${(/** @type {{target: HTMLInputElement}} */ e) => edit({ ...node, [name]: e.target.value.trim() })} /></label>`;
   return html`<fieldset aria-label=${label}>
     ${text('id', 'Name')}${text('host', 'Host')}
-    ${ports.map(([name, word]) => html`<label>${word}<input name=${name} type="number" min="1" max="65535" step="1" required value=${node[name] || ''}
+    ${portsOf(node).map(([name, word]) => html`<label>${word}<input name=${name} type="number" min="1" max="65535" step="1" required value=${node[name] || ''}
       onInput=${(/** @type {{target: HTMLInputElement}} */ e) => edit({ ...node, [name]: Number(e.target.value) })} /></label>`)}
   </fieldset>`;
 }
@@ -106,7 +109,7 @@ function AddNode({ close }) {
   // A layout effect moves the focus at once, before the user can start typing in another field.
   useLayoutEffect(() => first.current.querySelector('input')?.focus(), [proposed.length]);
   const added = both ? proposed : proposed.slice(0, 1);
-  const complete = added.length > 0 && added.every((n) => n.id && n.host && ports.every(([name]) => n[name]));
+  const complete = added.length > 0 && added.every((n) => n.id && n.host && portsOf(n).every(([name]) => n[name]));
   const isNewHost = (/** @type {NodeSpec} */ n) => n.host && !c.spec.nodes?.some((old) => old.host === n.host);
   return html`<${ChangeDialog} title=${both ? 'Add two nodes' : 'Add a node'} change=${complete ? adding(c, added) : undefined} yes=${`Add ${added.map((n) => n.id).join(' and ')}`} kind="primary" close=${close}>
     <div class="fields" ref=${first}>

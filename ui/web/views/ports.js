@@ -4,7 +4,7 @@ import { html } from '../lib/html.js';
 /** @import { Node, Ports as PortNumbers, View } from '../data/types.js' */
 
 /** @type {[string, keyof PortNumbers][]} */
-const kinds = [['Kafka', 'kafkaPort'], ['text', 'port'], ['HTTP', 'httpPort'], ['peer', 'peerPort']];
+const kinds = [['Kafka', 'kafkaPort'], ['internal Kafka', 'kafkaInternalPort'], ['text', 'port'], ['HTTP', 'httpPort'], ['peer', 'peerPort']];
 
 /**
  * Shows the ports on which a node listens, and those that it will have after its next restart.
@@ -16,7 +16,7 @@ export function Ports({ node: { spec, status } }) {
   const entry = (name, now, wanted) => html`<div><dt>${name}</dt><dd><code>${now}</code>${wanted && wanted !== now && html` <span class="tone-busy">${wanted} after a restart</span>`}</dd></div>`;
   return html`<dl class="ports">
     ${entry('host', spec.host)}
-    ${kinds.map(([name, key]) => entry(`${name} port`, status?.ports?.[key] ?? spec[key], spec[key]))}
+    ${kinds.filter(([, key]) => spec[key]).map(([name, key]) => entry(`${name} port`, status?.ports?.[key] ?? spec[key], spec[key]))}
     ${spec.kafkaAdvertise && entry('advertised to Kafka clients', spec.kafkaAdvertise)}
   </dl>`;
 }
