@@ -47,11 +47,7 @@ func TestGuideOnKubernetes(t *testing.T) {
 			t.Errorf("the guide shows this instead:\n%s", want)
 		}
 		if finish != nil && !disrupts {
-			pause := finish().Round(time.Millisecond)
-			fmt.Printf("longest pause of a publisher: %v; the goal is below %v\n", pause, pauseGoal)
-			if pause >= pauseGoal {
-				t.Error("publishing has paused for too long")
-			}
+			checkPause(t, finish())
 			finish = nil
 		}
 	}
@@ -61,6 +57,36 @@ func TestGuideOnKubernetes(t *testing.T) {
 	}
 	if len(machines) != len(podNodes) {
 		t.Errorf("the nodes share machines: %v", machines)
+	}
+
+	// The Pods of both scale-ups return to the volumes of removed nodes.
+	first := c.pod("wiber-0")
+	for _, count := range []int{1, 3, 5, 3} {
+		c.scaleUnderLoad(count)
+	}
+	if c.pod("wiber-0") != first || first.restarts.Load() != 0 {
+		t.Error("scaling has restarted wiber-0")
+	}
+}
+
+// scaleUnderLoad runs "kubectl scale" while clients publish, until the cluster has count nodes.
+func (c *controlPlane) scaleUnderLoad(count int) {
+	c.t.Helper()
+	finish := c.startLoad()
+	c.terminal(fmt.Sprint("kubectl scale statefulset/wiber --replicas ", count))
+	for _, field := range []string{"replicas", "readyReplicas"} {
+		c.terminal(fmt.Sprintf("kubectl wait statefulset/wiber --for=jsonpath={.status.%s}=%d --timeout 2m", field, count))
+	}
+	c.awaitNodes(c.pod("wiber-page"), count, true)
+	checkPause(c.t, finish())
+	c.terminal("kubectl exec deployment/wiber-page -- /wiberctl get nodes")
+}
+
+func checkPause(t *testing.T, pause time.Duration) {
+	t.Helper()
+	fmt.Printf("longest pause of a publisher: %v; the goal is below %v\n", pause.Round(time.Millisecond), pauseGoal)
+	if pause >= pauseGoal {
+		t.Error("publishing has paused for too long")
 	}
 }
 
