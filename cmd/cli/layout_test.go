@@ -91,6 +91,7 @@ func TestCommandsWithoutAController(t *testing.T) {
 		{command: "scale --replicas 1 --plan", output: `Move: n3 leaves .*\n  Blocked: no majority\n$`, status: 1},
 		{command: "scale --replicas 1", output: `\(Conflict\): no majority\n$`, status: 1},
 		{command: "scale --replicas 3 --current-replicas 5", output: `has 2 nodes, but --current-replicas is 5`, status: 1},
+		{command: "scale --replicas 3 --host a --host b", output: `got 2 hosts, but the number of new nodes is 1`, status: 1},
 		{command: "scale cluster/other --replicas 3", output: `belong to cluster default, not to other`, status: 1},
 		{command: "scale --replicas 3", submits: "8 n1 n3 n4",
 			output: `scaled\n.* is now out of date; change its nodes to n1, n3, n4.*\nAdd to the cluster file: \{id: n4, .*\nStart n4 .* --join 127.0.0.1:\d+ --join 127.0.0.1:\d+\nKeep n2 running`},

@@ -31,6 +31,7 @@ type scaleOptions struct {
 func (a *app) scaleCommand() *cobra.Command {
 	var o scaleOptions
 	var name string
+	var hosts []string
 	cmd := &cobra.Command{
 		Use:   "scale [cluster/NAME] --replicas N",
 		Short: "Add or remove nodes",
@@ -44,7 +45,7 @@ scale does not edit your cluster file. Applying the old file later undoes the ch
 For nodes that run without a controller, use --nodes. scale then says which nodes to start.`,
 		Example: `  wiberctl scale --replicas 5 --wait
   wiberctl scale cluster/demo --replicas 3 --plan
-  wiberctl scale --replicas 4 --host m4
+  wiberctl scale --replicas 5 --host m4,m5
   wiberctl scale --remove n2 --nodes 127.0.0.1:9101`,
 		Annotations:       map[string]string{outputsKey: writeOutputs},
 		ValidArgsFunction: a.completeObject("cluster"),
@@ -59,6 +60,7 @@ For nodes that run without a controller, use --nodes. scale then says which node
 			if err := a.checkApplyFlags(cmd, o.applyOptions); err != nil {
 				return err
 			}
+			o.to.Host = strings.Join(hosts, ",")
 			if a.surveyor != nil {
 				return a.scaleNodes(cmd.Context(), name, o)
 			}
@@ -68,7 +70,7 @@ For nodes that run without a controller, use --nodes. scale then says which node
 	flags := cmd.Flags()
 	flags.IntVar(&o.to.Replicas, "replicas", 0, "the `number` of nodes that the cluster should have")
 	flags.IntVar(&o.current, "current-replicas", -1, "fail unless the cluster has this `number` of nodes now")
-	flags.StringVar(&o.to.Host, "host", "", "the `host` of the new nodes (default: that of the last node, if all are on one machine)")
+	flags.StringSliceVar(&hosts, "host", nil, "the `hosts` of the new nodes: one for each, or one for all (default: that of the last node, if all are on one machine)")
 	flags.StringVar(&o.to.Remove, "remove", "", "remove this `node`")
 	flags.BoolVar(&o.wait, "wait", false, "wait until the nodes have joined or left")
 	flags.DurationVar(&o.timeout, "timeout", time.Hour, "how long --wait waits; the change continues afterwards")

@@ -14,8 +14,8 @@ import (
 type Scale struct {
 	// Replicas is the number of nodes that the cluster should have.
 	Replicas int
-	// Host is the host of the added nodes. Default: that of the last node. A cluster on several
-	// machines has no default.
+	// Host is the host of all added nodes, or a comma-separated list with one host for each. Default:
+	// that of the last node. A cluster on several machines has no default.
 	Host string
 	// Remove is the id of one node to remove.
 	Remove string
@@ -42,7 +42,7 @@ func (s *ClusterSpec) SetNodes(nodes []NodeSpec) {
 }
 
 func (c *Cluster) scaled(to Scale, portFree func(host string, port int) bool) ([]NodeSpec, error) {
-	nodes := cloneNodes(c.Spec.Nodes)
+	nodes, hosts := cloneNodes(c.Spec.Nodes), strings.Split(to.Host, ",")
 	switch {
 	case to.Remove != "" && (to.Replicas != 0 || to.Host != ""):
 		return nil, errors.New("a node to remove cannot be combined with a number of nodes or a host")
@@ -59,17 +59,21 @@ func (c *Cluster) scaled(to Scale, portFree func(host string, port int) bool) ([
 		scaled.ScaleTemplate(to.Replicas)
 		return scaled.Spec.Nodes, nil
 	case c.Spec.IsSpread() && to.Replicas < len(nodes):
-		return nil, fmt.Errorf("cluster %s has nodes on several machines; choose the nodes to remove, take them out of spec.nodes, and apply the manifest", c.Name)
+		return nil, fmt.Errorf("cluster %s has nodes on several machines; choose the node with --remove, or take nodes out of spec.nodes and apply the manifest", c.Name)
 	case c.Spec.IsSpread() && to.Host == "":
-		return nil, fmt.Errorf("cluster %s has nodes on several machines, so a new node needs a host; add it to spec.nodes, and apply the manifest", c.Name)
+		return nil, fmt.Errorf("cluster %s has nodes on several machines, so a new node needs a host; specify it with --host, or add the node to spec.nodes and apply the manifest", c.Name)
+	case len(hosts) > 1 && slices.Contains(hosts, ""):
+		return nil, fmt.Errorf("the list of hosts %q has an empty entry", to.Host)
+	case len(hosts) > 1 && len(hosts) != to.Replicas-len(nodes):
+		return nil, fmt.Errorf("got %d hosts, but the number of new nodes is %d; specify one host for each, or one for all", len(hosts), to.Replicas-len(nodes))
 	}
 	for len(nodes) > to.Replicas {
 		i := highest(nodes)
 		nodes = slices.Delete(nodes, i, i+1)
 	}
 	stopped := !slices.ContainsFunc(nodes, func(n NodeSpec) bool { return !n.Stopped })
-	for len(nodes) < to.Replicas {
-		n, err := nextNode(nodes, c.Leaving(), to.Host, portFree)
+	for i := range to.Replicas - len(nodes) {
+		n, err := nextNode(nodes, c.Leaving(), hosts[i%len(hosts)], portFree)
 		if err != nil {
 			return nil, err
 		}
