@@ -360,6 +360,34 @@ func TestMachineOfALeavingNodeRemainsAPeer(t *testing.T) {
 		}
 		g.cut.Store(peerC, context.DeadlineExceeded)
 		g.a.pass(share.Interval)
-		g.a.awaitNotSynced(v1alpha1.ControllerUnreachable, peerC)
+		g.a.awaitNotSynced(v1alpha1.ControllerUnreachable, peerC+", whose nodes are leaving")
+	})
+}
+
+func TestRemovalOfADeadMachineDoesNotAskToStartItsController(t *testing.T) {
+	peerStory(t, func(t *testing.T, g *peerGroup) {
+		g.apply(g.a, 1000)
+		g.cut.Store(peerC, context.DeadlineExceeded)
+		cl := g.demo(g.a, 1000)
+		cl.Spec.Nodes[2].ID, cl.Spec.Nodes[2].Host = "n4", "192.0.2.4"
+		put, err := g.a.PutCluster(cl, false)
+		must(t, err)
+		contains(t, fmt.Sprint(put.Warnings), peerC+", whose nodes are leaving, cannot be reached (no response); a majority", "--listen 192.0.2.4:8080")
+	})
+}
+
+// A copy from another machine has no status, so its last request looks new until a node reports the layout.
+func TestCompletedRequestInACopyJoinsNoNodeAgain(t *testing.T) {
+	scalingStory(t, func(t *testing.T, w *world, catalogue *fakeCatalogue) {
+		w.apply(numbered("1234"))
+		w.scalingIs(200*time.Millisecond, v1alpha1.ScalingMoving, "adding n4")
+		catalogue.finish()
+		w.scalingIs(time.Second, "Ready", "4 of 4")
+		cl, _ := w.Cluster("demo")
+		cl.Status = v1alpha1.ClusterStatus{}
+		must(t, w.store.UpdateStatus(cl))
+		w.restartWith(nil)
+		w.scalingIs(time.Second, "Ready", "4 of 4")
+		follows(t, w.eventLines(v1alpha1.KindNode, "n4"), "Normal NodeJoined×1")
 	})
 }

@@ -26,7 +26,7 @@ func (o Outcome) Problems() []string { return problems(o.peers) }
 
 // Reached reports whether the controller on a node's machine has the change.
 func (o Outcome) Reached(n v1alpha1.NodeSpec) bool {
-	return slices.Contains(o.peers, peer{addr: peerAddr(o.listen, n)})
+	return slices.ContainsFunc(o.peers, func(p peer) bool { return p.addr == peerAddr(o.listen, n) && p.reason == "" })
 }
 
 // problems returns a message for each peer whose copy may differ from this controller's.

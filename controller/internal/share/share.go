@@ -100,6 +100,8 @@ type peer struct {
 	// reason is empty if both controllers have the same copy. Otherwise it becomes the Reason of
 	// the cluster's Synced condition, and problem tells the user what is wrong and what to do.
 	reason, problem string
+	// leaving is set if the spec lists none of the nodes on its machine.
+	leaving bool
 }
 
 func (p peer) unreachable() bool { return p.reason == v1alpha1.ControllerUnreachable }
@@ -137,7 +139,7 @@ func (x *Exchanger) Round(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, cl := range clusters {
 		wg.Go(func() {
-			peers, isMember := x.peersOf(cl.AllNodes())
+			peers, isMember := x.peersOf(cl.Spec.Nodes, cl.Leaving())
 			x.exchangeAll(ctx, cl.Name, peers)
 			if ctx.Err() == nil {
 				x.countVotes(&cl, peers)
@@ -153,15 +155,15 @@ func (x *Exchanger) Round(ctx context.Context) {
 // After the call, it sends the changed copy to the peers. They include the machines of nodes that the
 // change removes.
 func (x *Exchanger) Change(ctx context.Context, name string, spec *v1alpha1.ClusterSpec, change func() error) (Outcome, error) {
-	nodes := spec.Nodes
+	var leaving []v1alpha1.NodeSpec
 	if old, _ := x.cluster(name); old != nil { // if the store fails, so does the change
 		for _, n := range old.AllNodes() {
 			if _, listed := spec.Node(n.ID); !listed && !n.IsLoopback() {
-				nodes = append(slices.Clip(nodes), n)
+				leaving = append(leaving, n)
 			}
 		}
 	}
-	peers, isMember := x.peersOf(nodes)
+	peers, isMember := x.peersOf(spec.Nodes, leaving)
 	x.exchangeAll(ctx, name, peers)
 	if err := change(); err != nil {
 		return Outcome{}, err
@@ -179,15 +181,16 @@ func peerAddr(listen string, n v1alpha1.NodeSpec) string {
 
 // peersOf returns the peers for the cluster with these nodes. isMember reports whether a node of that
 // cluster belongs on this machine.
-func (x *Exchanger) peersOf(nodes []v1alpha1.NodeSpec) (peers []peer, isMember bool) {
+func (x *Exchanger) peersOf(listed, leaving []v1alpha1.NodeSpec) (peers []peer, isMember bool) {
+	nodes := slices.Concat(listed, leaving)
 	if slices.ContainsFunc(nodes, v1alpha1.NodeSpec.IsLoopback) {
 		return nil, true
 	}
-	for _, n := range nodes {
-		p := peer{addr: peerAddr(x.o.Listen, n)}
+	for i, n := range nodes {
+		p := peer{addr: peerAddr(x.o.Listen, n), leaving: i >= len(listed)}
 		if x.o.Machine.IsHere(n) {
 			isMember = true
-		} else if !slices.Contains(peers, p) {
+		} else if !slices.ContainsFunc(peers, func(other peer) bool { return other.addr == p.addr }) {
 			peers = append(peers, p)
 		}
 	}
@@ -210,15 +213,16 @@ func (x *Exchanger) exchangeAll(ctx context.Context, name string, peers []peer) 
 	var wg sync.WaitGroup
 	for i, p := range peers {
 		if !p.unreachable() {
-			wg.Go(func() { peers[i] = x.exchange(ctx, name, p.addr) })
+			wg.Go(func() { peers[i] = x.exchange(ctx, name, p) })
 		}
 	}
 	wg.Wait()
 }
 
-func (x *Exchanger) exchange(ctx context.Context, name, addr string) peer {
+func (x *Exchanger) exchange(ctx context.Context, name string, p peer) peer {
+	addr := p.addr
 	failed := func(reason, format string, args ...any) peer {
-		return peer{addr, reason, fmt.Sprintf("the controller at "+format, append([]any{addr}, args...)...)}
+		return peer{addr, reason, fmt.Sprintf("the controller at "+format, append([]any{addr}, args...)...), p.leaving}
 	}
 	mine, err := x.Copy(name)
 	if err != nil {
@@ -240,6 +244,8 @@ func (x *Exchanger) exchange(ctx context.Context, name, addr string) peer {
 		return failed(v1alpha1.EventKeysDiffer, `%s has another key; use the same key file on all machines: run "wiberctl down" where it is wrong, then "wiberctl controller -d --listen ADDRESS --key-file FILE"`)
 	case responded:
 		return failed(v1alpha1.CopyRefused, "%s cannot exchange settings with this one: %v", err)
+	case err != nil && p.leaving:
+		return failed(v1alpha1.ControllerUnreachable, "%s, whose nodes are leaving, cannot be reached (%s); a majority of the nodes can remove them without it", whyUnreachable(err))
 	case err != nil:
 		return failed(v1alpha1.ControllerUnreachable, `%s cannot be reached (%s) and gets all changes when it is back; to start it, run "wiberctl controller -d --listen %s --key-file FILE" on its machine`, whyUnreachable(err), addr)
 	}
@@ -252,7 +258,7 @@ func (x *Exchanger) exchange(ctx context.Context, name, addr string) peer {
 	if theirs.Refused != "" {
 		return failed(v1alpha1.CopyRefused, "%s cannot use the settings: %s", theirs.Refused)
 	}
-	return peer{addr: addr}
+	return peer{addr: addr, leaving: p.leaving}
 }
 
 func whyUnreachable(err error) string {

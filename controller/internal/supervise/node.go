@@ -39,6 +39,9 @@ type Node struct {
 	savedHold *store.Hold
 	heldUntil time.Duration // the end of Hold; 0 if it has no time limit
 	published bool          // this Cluster has computed the node's status
+	// joining is set if the last status said so by a reported layout. Without one, the state comes from
+	// the last request, which may be long complete.
+	joining bool
 
 	task   task
 	look   look

@@ -23,12 +23,14 @@ func (n *Node) publish(s *step) {
 	}
 	n.published = true
 	st := n.status(s)
+	joined := n.joining && st.Membership == nil
+	n.joining = s.scaling.Reported && st.Membership != nil && st.Membership.State == v1alpha1.MembershipJoining
 	if reflect.DeepEqual(&st, &before) {
 		return
 	}
 	n.Object.Status = st
 	s.emit(SaveNodeStatus{n.Object})
-	if was := before.Membership; was != nil && was.State == v1alpha1.MembershipJoining && st.Membership == nil {
+	if joined {
 		s.normal(n, v1alpha1.EventNodeJoined, "it has all data, and counts for the quorum")
 	}
 	n.recordReplacement(s, before.Replacement, st.Replacement)
