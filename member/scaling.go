@@ -95,10 +95,14 @@ func describeAddress(name string, a topics.Address) nodestatus.NodeAddress {
 		HTTPPort: int(a.HTTPPort), KafkaPort: int(a.KafkaPort), KafkaAdvertise: a.KafkaAdvertise}
 }
 
-// wantedAddresses returns the nodes that clients should use.
+// wantedAddresses returns the nodes that clients should use. If no member stays, they include the
+// leaving nodes, because the joining ones may not have started yet.
 func (e *Engine) wantedAddresses() (nodes []nodestatus.NodeAddress) {
-	for _, n := range e.layout().Replicas(raftnode.Catalogue) {
-		if n.State.Wanted() && n.Address.Host != "" {
+	l := e.layout()
+	noMembers := len(l.Members()) == 0
+	for _, n := range l.Replicas(raftnode.Catalogue) {
+		standsIn := noMembers && n.State == topics.NodeLeaving && !(n.RaftID == e.id && e.HasLeft())
+		if (n.State.Wanted() || standsIn) && n.Address.Host != "" {
 			nodes = append(nodes, describeAddress(n.Name, n.Address))
 		}
 	}

@@ -1,11 +1,13 @@
 package member
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -69,6 +71,22 @@ func (s *scaling) awaitExit(id string) {
 	s.t.Helper()
 	eventually(s.t, 20*time.Second, func() bool { return len(s.nodes[id].done) > 0 })
 	s.stop(id)
+}
+
+// toldNodes returns a node's reply to NODES.
+func (s *scaling) toldNodes(id string) string {
+	s.t.Helper()
+	spec, _ := s.all.Spec.Node(id)
+	conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", spec.Port))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer conn.Close()
+	fmt.Fprintln(conn, "NODES")
+	lines := bufio.NewScanner(conn)
+	lines.Scan() // the greeting
+	lines.Scan()
+	return lines.Text()
 }
 
 func (s *scaling) request(id, method, path string, body []byte) (int, string) {
@@ -137,6 +155,9 @@ func TestOnlyNodeIsReplacedByAnotherNameAndReturns(t *testing.T) {
 	s.stop("n1")
 	s.start("n1", "n3")
 	s.awaitStates("n1", "leaving joining")
+	if told := s.toldNodes("n1"); !strings.Contains(told, " n1=") {
+		t.Errorf("only n1 can serve clients, but they get %q", told)
+	}
 
 	s.apply("n1", "n2")
 	s.awaitExit("n1")

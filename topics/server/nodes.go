@@ -17,8 +17,8 @@ type nodeList struct {
 	nodes     []nodestatus.NodeAddress
 }
 
-// SetNodes tells clients which nodes to use: the members and the joining nodes, but not the leaving
-// ones. It does not block, and does nothing if the list is unchanged. Calls must not overlap.
+// SetNodes tells clients which nodes to use. It does not block, and does nothing if the list is
+// unchanged. Calls must not overlap.
 //
 // If this node is not in the list when ServeTCP's context ends, its clients get an error with the
 // addresses of the others.
