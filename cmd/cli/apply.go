@@ -328,7 +328,12 @@ func (a *app) waitClusterReady(ctx context.Context, s *apiclient.Client, name st
 				}
 				return nil
 			}
-			why := cmp.Or(describeNodes(ctx, s, name, notStarted)...)
+			why := cmp.Or(describeNodes(ctx, s, name, func(n *v1alpha1.Node) string {
+				if _, listed := c.Spec.Node(n.Name); !listed { // its status may not say yet that it is leaving
+					return ""
+				}
+				return notStarted(n)
+			})...)
 			if why == "" && slices.Contains(needsAction, ready.Reason) {
 				why = ready.Message
 			}

@@ -163,19 +163,22 @@ func TestWaitTimeoutSaysWhatIsNotReady(t *testing.T) {
 	})
 }
 
-// scalingController has a cluster to which a node is being added.
+// scalingController has a cluster in which n2 replaces the dead node n3, whose status is outdated.
 type scalingController struct{}
 
 func (scalingController) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	if strings.HasSuffix(r.URL.Path, "/nodes") {
-		w.WriteString(`{"items": [{"metadata": {"name": "n1"}}, {"metadata": {"name": "n2"}, "status": {"membership": {"state": "joining", "percent": 42}}}]}`)
+		w.WriteString(`{"items": [{"metadata": {"name": "n1"}}, {"metadata": {"name": "n2"}, "status": {"membership": {"state": "joining", "percent": 42}}},
+			{"metadata": {"name": "n3"}, "status": {"phase": "Stopped", "reason": "killed by SIGKILL"}}]}`)
 	} else {
-		w.WriteString(`{"status": {"conditions": [{"type": "Ready", "status": "False"}, {"type": "Scaling", "status": "True", "message": "adding n2"}]}}`)
+		w.WriteString(`{"spec": {"nodes": [{"id": "n1"}, {"id": "n2"}]},
+			"status": {"conditions": [{"type": "Ready", "status": "False"}, {"type": "Scaling", "status": "True", "message": "adding n2"}]}}`)
 	}
 	return w.Result(), nil
 }
 
+// A dead node that is being removed is no reason to give up.
 func TestWaitShowsTheProgressOfJoiningNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var stderr strings.Builder

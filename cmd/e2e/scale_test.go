@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -63,6 +64,14 @@ func TestDeadNodeIsReplacedInOneApply(t *testing.T) {
 	text := c.textFlow("n2")
 	c.startFlows(text)
 	c.signal("n1", syscall.SIGKILL)
+	// A new spec gives a halted node another try, which must fail.
+	eventually(t, 30*time.Second, "the test has the port of n1", func() error {
+		taken, err := net.Listen("tcp", c.addresses("n1")[0])
+		if err == nil {
+			t.Cleanup(func() { taken.Close() })
+		}
+		return err
+	})
 
 	c.declare("n1", "n2")
 	eventually(t, 30*time.Second, "removing n3 is refused, because n1 is dead", func() error {
