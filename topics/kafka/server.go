@@ -88,6 +88,8 @@ type Options struct {
 	// MaxConnections limits the open connections. At the limit, a new connection replaces one that
 	// has not logged in yet. If all have logged in, the new connection is closed at once.
 	MaxConnections int
+	// Abort, when it is closed, ends a shutdown at once, because the Backend answers no more. Optional.
+	Abort <-chan struct{}
 }
 
 // Server serves the Kafka protocol on one port.
@@ -98,6 +100,7 @@ type Server struct {
 	coordinator *Coordinator
 	groupsc     chan struct{} // signals that the coordinator may have loaded a group
 	open        atomic.Int64  // the number of open connections
+	hangUp      hangUp
 	strangers   strangers
 	confirmer   *confirmer
 	writers     writers
@@ -137,6 +140,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	}.Run(ctx, ln)
 	drain()
 	defer s.o.Clock.AfterFunc(drainTimeout, cut).Stop()
+	defer closing(s.o.Abort, cut)()
 	wg.Wait()
 	return err
 }
@@ -151,6 +155,7 @@ func (s *Server) serveClient(drain, hard context.Context, nc net.Conn) {
 	default:
 		s.o.Shared.CountClients(1)
 		defer s.o.Shared.CountClients(-1)
+		defer s.hangUp.add(nc)()
 		newConn(s, nc).serve(drain, hard)
 	}
 }

@@ -66,6 +66,8 @@ type Options struct {
 
 	// DrainTimeout is how long the server keeps answering requests during shutdown. Default 5 s.
 	DrainTimeout time.Duration
+	// Abort, when it is closed, ends that time at once, because the Backend answers no more. Optional.
+	Abort <-chan struct{}
 }
 
 // MaxConnections is the default of Options.MaxConnections.

@@ -122,9 +122,10 @@ func (s *Server) ServeTCP(ctx context.Context, ln net.Listener) error {
 	select {
 	case <-ended:
 	case <-drained.C():
-		cut()
-		<-ended
+	case <-s.opts.Abort:
 	}
+	cut()
+	<-ended
 	return err
 }
 

@@ -484,6 +484,28 @@ func TestDrainHasATimeout(t *testing.T) {
 	})
 }
 
+func TestDrainEndsWhenTheBackendHasStopped(t *testing.T) {
+	abort := make(chan struct{})
+	close(abort)
+	inBubble(t, Options{Abort: abort}, func(t *testing.T, b *bubble) {
+		b.fake.Hold()
+		conn, _ := b.tcp.Dial(t.Context(), "", "")
+		defer conn.Close()
+		go func() { _, _ = io.WriteString(conn, "PUB a 0\n") }()
+		in := bufio.NewReader(conn)
+		if _, err := in.ReadString('\n'); err != nil { // the greeting
+			t.Fatal(err)
+		}
+		b.fake.WaitHeld(1)
+		begin := time.Now()
+		b.end()
+		if line, err := in.ReadString('\n'); err != io.EOF || time.Since(begin) != 0 {
+			t.Errorf("heard %q, %v after %v", line, err, time.Since(begin))
+		}
+		b.fake.Release()
+	})
+}
+
 func TestACompletionAfterTheClientDisconnected(t *testing.T) {
 	st := newStory(t, func(o *Options) { o.DrainTimeout = time.Millisecond })
 	st.hear("", 1)
