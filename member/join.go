@@ -3,6 +3,7 @@ package member
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -18,6 +19,9 @@ const (
 	hastyInterval = 25 * time.Millisecond
 	hastyFor      = 2 * time.Second
 )
+
+// errReopen is returned by join if the node has joined, but must start again to open its ports.
+var errReopen = errors.New("the ports for clients are closed")
 
 // contact is a peer that a node asks while it joins. The name is empty if only the address is known.
 type contact struct{ name, addr string }
@@ -45,11 +49,18 @@ func (n *node) join(ctx context.Context) error {
 	timer, began := n.clock.NewTimer(0), n.clock.Mono()
 	defer timer.Stop()
 	asking, responses := make(map[contact]bool), make(chan response)
-	logged, loggedAt := "", began
+	logged, loggedAt, closed := "", began, false
 	for {
 		done, waiting, err := n.joined()
-		if done || err != nil {
+		if done && closed {
+			return errReopen
+		} else if done || err != nil {
 			return err
+		}
+		// Clients would wait for an answer, and not try the other nodes.
+		if !closed && n.clock.Mono()-began >= hastyFor && n.unwanted() {
+			closed = true
+			_, _ = n.ports.client.Close(), n.ports.kafka.Close()
 		}
 		// The first responses change the text several times.
 		if now := n.clock.Mono(); waiting != logged && (logged == "" || now-loggedAt >= joinInterval) {
@@ -79,6 +90,17 @@ func (n *node) join(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// unwanted reports whether a formed cluster has answered, and has no use for this node.
+func (n *node) unwanted() bool {
+	n.boot.mu.Lock()
+	defer n.boot.mu.Unlock()
+	if n.boot.b.formed == nil {
+		return false
+	}
+	self, listed := n.boot.b.formed.byName(n.o.Node)
+	return !listed || !self.State.Wanted()
 }
 
 func (n *node) beginBootstrap() error {

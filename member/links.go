@@ -162,7 +162,7 @@ func (n *node) receiver(e *Engine) transport.Receiver {
 			n.inbox.do(func() { e.PeerDown(peer) })
 		},
 		OnLink: func(peer uint64, up bool) { n.inbox.do(func() { e.Linked(peer, up) }) },
-	}, func(err error) { n.inbox.put(func() error { return err }) })
+	}, func(err error) { n.stopFor(e, err) })
 	hello, accept := r.Hello, r.Accept
 	r.Hello = func(peer uint64) transport.Hello {
 		h := hello(peer)
@@ -174,6 +174,11 @@ func (n *node) receiver(e *Engine) transport.Receiver {
 			return err
 		}
 		n.resolver.greeted(e.nodeName(peer), h.Ports)
+		// A joining node sends no message until its clock has been read, and its start number may be
+		// lower than that of an earlier folder.
+		if m, _ := e.layout().Node(peer); m.State == topics.NodeJoining {
+			n.peerTakesPart(m, h.Incarnation)
+		}
 		return nil
 	}
 	takesPart := r.OnFirst

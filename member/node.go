@@ -79,6 +79,7 @@ type Options struct {
 
 	cutGossip   *atomic.Bool  // for tests: drops all of the node's gossip while true
 	sampleEvery time.Duration // for tests: overrides the constant sampleEvery if not 0
+	referFor    time.Duration // for tests: lengthens activeClientsTime
 	forceExit   bool          // for tests: when the context of Run ends, the node drains without permission to leave
 }
 
@@ -112,19 +113,20 @@ func peerAddr(n v1alpha1.NodeSpec) string { return net.JoinHostPort(n.Host, strc
 
 // node is the state that the goroutines of a running node share.
 type node struct {
-	o       Options
-	clock   timesvc.Clock
-	log     *slog.Logger
-	self    v1alpha1.NodeSpec
-	dir     string
-	tick    time.Duration
-	start   time.Time
-	guard   *access.Guard
-	folder  *Folder
-	links   *links
-	inbox   inbox
-	settlec chan struct{} // wakes the settle loop
-	layoutc chan struct{} // wakes the layout loop
+	o        Options
+	clock    timesvc.Clock
+	log      *slog.Logger
+	self     v1alpha1.NodeSpec
+	dir      string
+	tick     time.Duration
+	start    time.Time
+	guard    *access.Guard
+	folder   *Folder
+	links    *links
+	inbox    inbox
+	settlec  chan struct{} // wakes the settle loop
+	layoutc  chan struct{} // wakes the layout loop
+	removedc chan error    // gets the peers' refusal when the node has been removed
 	// greeted is set when the peers that ran at the start have not refused this node.
 	greeted atomic.Bool
 
@@ -205,7 +207,7 @@ func runOnce(ctx context.Context, o Options) (again bool, err error) {
 	if !superseded && !n.mayReplace() {
 		return false, lost.refusal()
 	}
-	if superseded && n.greeted.Load() && !n.engine.Load().self().State.Wanted() {
+	if n.isRemoval(n.engine.Load(), err) {
 		n.log.Info("this node was removed from the cluster; its folder is kept", "folder", n.dir)
 		return false, n.folder.Retire(removedReason, n.wall())
 	}
@@ -262,8 +264,8 @@ func open(o Options) (n *node, release func(), err error) {
 		o: o, clock: o.Clock, log: o.Logger.With("node", o.Node), self: self, dir: filepath.Join(root.Name(), o.Node),
 		tick: time.Duration(o.Cluster.Spec.ElectionTimeout) / group.ElectionTicks, guard: newGuard(o),
 		inbox: newInbox(), settlec: make(chan struct{}, 1), links: newLinks(),
-		layoutc: make(chan struct{}, 1),
-		exit:    newExit(o), resolver: newResolver(o.Clock),
+		layoutc: make(chan struct{}, 1), removedc: make(chan error, 1),
+		exit: newExit(o), resolver: newResolver(o.Clock),
 	}
 	n.start = n.wall()
 	fsys := n.watchdog.FS(vfs.Under(root))
@@ -367,7 +369,10 @@ func (n *node) run(ctx context.Context) (err error) {
 
 	if n.o.Rescue {
 		err = n.startRescue()
-	} else if err = n.join(hard); errors.Is(err, errDrained) {
+	} else if err = n.join(hard); errors.Is(err, errReopen) {
+		n.o.process.resume.Store(!n.exit.isRequested())
+		return nil
+	} else if errors.Is(err, errDrained) {
 		n.log.Info("stopped before joining the cluster", "reason", n.exit.reason)
 		return nil
 	} else if err == nil {
@@ -415,9 +420,11 @@ func (n *node) run(ctx context.Context) (err error) {
 		start(func() error { return n.awaitSpace(hard) })
 	}
 
+	answering, abortText := context.WithCancel(hard)
+	defer abortText()
 	srv, err := server.New(server.Options{
 		Backend: nodeBackend{e, n}, Clock: n.clock, Logger: n.log, Guard: n.guard,
-		MaxConnections: clients, SessionBytes: n.limits().session, NodeBytes: n.limits().requests,
+		MaxConnections: clients, SessionBytes: n.limits().session, NodeBytes: n.limits().requests, Abort: answering.Done(),
 	})
 	if err != nil {
 		return err
@@ -430,7 +437,7 @@ func (n *node) run(ctx context.Context) (err error) {
 	serving, stop := context.WithCancel(hard)
 	defer stop()
 	kafkaServer := kafka.New(kafka.Options{
-		Backend: nodeBackend{e, n}, Shared: srv, Clock: n.clock, Logger: n.log, Guard: n.guard, MaxConnections: kafkas,
+		Backend: nodeBackend{e, n}, Shared: srv, Clock: n.clock, Logger: n.log, Guard: n.guard, MaxConnections: kafkas, Abort: hard.Done(),
 		ClusterID: e.member.ClusterID, Node: int(raftnode.NodeOf(e.id)), Shards: e.layout().Shards(), Retention: n.o.Cluster.Spec.Retention,
 		NoAutoCreate: !n.o.Cluster.Spec.AutoCreateTopics,
 	})
@@ -441,6 +448,8 @@ func (n *node) run(ctx context.Context) (err error) {
 	})
 	texting, stopText := context.WithCancel(serving)
 	defer stopText()
+	referClients := n.referral(hard, e, kafkaServer)
+	start(func() error { return n.awaitRemoval(hard, func() { stopText(); abortText() }, referClients) })
 	srv.SetNodes(e.member.ClusterID, e.wantedAddresses())
 	if !e.c.ReadOnly {
 		n.warnOfOtherNodes(e)
@@ -465,6 +474,7 @@ func (n *node) run(ctx context.Context) (err error) {
 	if err := n.awaitPermission(hard, e); err != nil {
 		return err
 	}
+	referClients()
 	leave(gossip.ErrLeave)
 	n.drain(e)
 	stop()
