@@ -217,7 +217,7 @@ func (b *Bootstrap) join(peer string, a PeerInfo) {
 		// response will contain that uid.
 	case me.UID == b.c.Self.nextUID() || planted.Bug == planted.ErasedAccepted:
 		b.decided = m
-	case !m.canReplace(me):
+	case !m.canReplace(me) && !m.mayHaveMoreVoters():
 		b.refused = (&LostError{fmt.Sprintf("the folder of %s is empty or not the original one, but %s reports that %s ran before with uid %s", b.c.Self.Node, peer, b.c.Self.Node, me.UID)}).refusal()
 	default:
 		b.replaces, b.refusals[peer] = me.UID, a.Refused

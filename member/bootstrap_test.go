@@ -281,3 +281,15 @@ func TestAddedNodeWaitsForTheLayoutAndFormsNoCluster(t *testing.T) {
 		t.Errorf("with its uid in the catalogue, the node is %s", got)
 	}
 }
+
+// A leaving node that is wanted again is joining, although it may never have stopped voting.
+func TestErasedNodeWaitsWhileAJoiningNodeMayBeAVoter(t *testing.T) {
+	for uid, waits := range map[UID]bool{"u3": true, "": false} {
+		b := NewBootstrap(BootstrapConfig{Self: Identity{Node: "n2", UID: "new"}, Cluster: "demo", All: []string{"n1", "n2", "n3"}})
+		b.Handle("n1", PeerInfo{Cluster: "demo", Node: "n1", Member: &Membership{Nodes: []NodeIdentity{
+			{Name: "n1", RaftID: 1, UID: "u1"}, {Name: "n2", RaftID: 2, UID: "old"}, {Name: "n3", RaftID: 3, UID: uid, State: topics.NodeJoining}}}})
+		if (b.Err() == nil) != waits || b.Replaced() != waits {
+			t.Errorf("n3 has the uid %q: n2 asks to be replaced: %v, error: %v", uid, b.Replaced(), b.Err())
+		}
+	}
+}

@@ -68,6 +68,12 @@ func (m *Membership) canReplace(n NodeIdentity) bool {
 	return n.State == topics.NodeJoining || replaceable(voters)
 }
 
+// mayHaveMoreVoters reports whether canReplace may have counted too few voters. A joining node with
+// a folder may already be one, or still be one from before it was leaving.
+func (m *Membership) mayHaveMoreVoters() bool {
+	return slices.ContainsFunc(m.Nodes, func(n NodeIdentity) bool { return n.State == topics.NodeJoining && n.UID != "" })
+}
+
 // layout returns the layout that the folder knows without its catalogue.
 func (m *Membership) layout(file ...v1alpha1.NodeSpec) *layout.Layout {
 	nodes := make([]layout.Node, len(m.Nodes))

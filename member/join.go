@@ -96,11 +96,7 @@ func (n *node) join(ctx context.Context) error {
 func (n *node) unwanted() bool {
 	n.boot.mu.Lock()
 	defer n.boot.mu.Unlock()
-	if n.boot.b.formed == nil {
-		return false
-	}
-	self, listed := n.boot.b.formed.byName(n.o.Node)
-	return !listed || !self.State.Wanted()
+	return n.boot.b.unwanted()
 }
 
 func (n *node) beginBootstrap() error {
