@@ -152,14 +152,16 @@ func (c *coordinator) survey() error {
 	return nil
 }
 
-// checkLost checks the names of the lost nodes.
+// checkLost checks the names of the lost nodes. They may include removed ones.
 func (c *coordinator) checkLost() error {
 	var names []string
 	for _, n := range c.nodes {
-		names = append(names, n.Name)
+		if n.State != topics.NodeRemoved {
+			names = append(names, n.Name)
+		}
 	}
 	for _, name := range c.lost {
-		if !slices.Contains(names, name) {
+		if !slices.ContainsFunc(c.nodes, func(n topics.Node) bool { return n.Name == name }) {
 			return fmt.Errorf("the cluster has no node %q; its nodes are %s", name, strings.Join(names, ", "))
 		}
 	}

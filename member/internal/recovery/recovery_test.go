@@ -153,6 +153,9 @@ func TestRemovedNodesNeedNotRespond(t *testing.T) {
 	c := newCluster()
 	n5 := &c.report("n2").Nodes[4]
 	n5.State, n5.RaftID = topics.NodeRemoved, raftnode.Replacement(5)
+	if _, err := c.run(true, "n3", "n9"); err == nil || !strings.HasSuffix(err.Error(), "its nodes are n1, n2, n3, n4") {
+		t.Errorf("an unknown name: %v", err)
+	}
 	if _, err := c.run(true, "n3", "n4"); err != nil {
 		t.Error(err)
 	}
