@@ -2,6 +2,7 @@ package group
 
 import (
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -212,6 +213,13 @@ func (g *Sender) watchLeaderLocked() {
 	attrs := []any{g.id.Attr()}
 	if g.lastLeader != 0 {
 		attrs = append(attrs, "before", g.set.nodeName(g.lastLeader))
+	}
+	if r := g.replica; r != nil && !slices.Contains(r.conf.Voters, g.o.ID) && !slices.Contains(r.conf.VotersOutgoing, g.o.ID) {
+		// A leader contacts only the nodes that it has added, so this says nothing about the majority.
+		g.laterLocked(func() {
+			g.o.Logger.Info("no leader has contacted this node, which is not a voter of the group", attrs...)
+		})
+		return
 	}
 	g.laterLocked(func() {
 		g.o.Logger.Warn("no leader: nothing can be written until a majority of the nodes is connected; if it is lost for good, see wiberctl recover --help", attrs...)

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/wiber/wiber/raftnode"
@@ -43,5 +44,20 @@ func TestOnlyLongGapsWithoutALeaderAreLogged(t *testing.T) {
 			t.Errorf("%s: logs\n%swant\n%s", step.what, got, step.want)
 		}
 		n.said.Reset()
+	}
+}
+
+func TestANodeThatIsNoVoterDoesNotSuggestARecovery(t *testing.T) {
+	n := newNode(t)
+	for _, other := range []raftnode.GroupID{1, 2, 3} {
+		n.Sender(other).OnState(raftnode.State{Group: other, Term: 1, Leader: 2})
+	}
+	n.Catalogue().conf = &raftnode.ConfState{Voters: []uint64{2, 3}}
+	n.said.Reset()
+	for range LeaderlessTicks {
+		n.Tick(0, false)
+	}
+	if got := n.said.String(); !strings.HasPrefix(got, `level=INFO msg="no leader has contacted`) || strings.Contains(got, "recover") {
+		t.Errorf("logs %q", got)
 	}
 }
