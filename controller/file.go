@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -112,7 +113,11 @@ func (f *followedFile) apply(ctx context.Context, withTopics bool) error {
 			return fmt.Errorf("%s:%d: %w", d.File, d.Line, err)
 		}
 		for _, text := range put.Warnings {
-			f.c.log.Warn("applied the file with a warning", "file", d.File, "warning", text)
+			if slices.Contains(put.Routine, text) {
+				f.c.log.Info("applied the file", "file", d.File, "change", text)
+			} else {
+				f.c.log.Warn("applied the file with a warning", "file", d.File, "warning", text)
+			}
 		}
 		f.applied[name] = sum
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/wiber/wiber/config/dataroot"
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/internal/datadir"
+	"github.com/wiber/wiber/controller/internal/explain"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/internal/share"
 	"github.com/wiber/wiber/controller/internal/supervise"
@@ -128,10 +129,10 @@ func (c *Controller) putCluster(cl *v1alpha1.Cluster, create, dryRun bool) (apis
 			return apiserver.Put{}, err
 		}
 	}
-	var warnings []string
+	var summary explain.Summary
 	if old != nil {
 		change, _ := previewChange(c.ctx, c, old, cl) // an apply does not depend on its preview
-		warnings = change.Warnings()
+		summary = change.Summary()
 	}
 	result, err := c.store.Put(cl, dryRun)
 	if err != nil {
@@ -143,7 +144,7 @@ func (c *Controller) putCluster(cl *v1alpha1.Cluster, create, dryRun bool) (apis
 			return apiserver.Put{}, err
 		}
 	}
-	put := apiserver.Put{Object: cl, Result: string(result), Warnings: warnings}
+	put := apiserver.Put{Object: cl, Result: string(result), Warnings: summary.Warnings, Routine: summary.Routine}
 	if !dryRun && result != store.Unchanged {
 		c.log.Info("cluster applied", "cluster", cl.Name, "action", string(result), "generation", cl.Generation)
 	}

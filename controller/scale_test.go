@@ -321,8 +321,9 @@ func TestPlanShowsMovesAndBytes(t *testing.T) {
 func TestScaleChoosesFreePorts(t *testing.T) {
 	scalingStory(t, func(t *testing.T, w *world, _ *fakeCatalogue) {
 		w.fake.TakePort("tcp", "127.0.0.1:9304", 99, "other")
-		cl, err := w.Scaled("demo", v1alpha1.Scale{Replicas: 4})
+		cl, warnings, err := w.Scaled("demo", v1alpha1.Scale{Replicas: 4})
 		must(t, err)
+		contains(t, fmt.Sprint(warnings), "n4 gets port 9105 instead of 9104")
 		if n := cl.Spec.Nodes[3]; n.ID != "n4" || n.Port != 9105 || cl.Spec.ReplicationFactor != 4 {
 			t.Errorf("got %+v", cl.Spec)
 		}
@@ -389,5 +390,23 @@ func TestCompletedRequestInACopyJoinsNoNodeAgain(t *testing.T) {
 		w.restartWith(nil)
 		w.scalingIs(time.Second, "Ready", "4 of 4")
 		follows(t, w.eventLines(v1alpha1.KindNode, "n4"), "Normal NodeJoined×1")
+	})
+}
+
+func TestOnlyLostToleranceIsMoreThanRoutine(t *testing.T) {
+	scalingStory(t, func(t *testing.T, w *world, _ *fakeCatalogue) {
+		for nodes, want := range map[string]string{
+			"1234": "[]",
+			"124":  "[]",
+			"12":   "[lowers the number of node failures that the cluster survives from 1 to 0: it will have 2 nodes instead of 3]",
+			"1":    "[lowers the number of node failures that the cluster survives from 1 to 0: it will have 1 node instead of 3]",
+		} {
+			put, err := w.PutCluster(w.demo(numbered(nodes)), true)
+			must(t, err)
+			rest := slices.DeleteFunc(put.Warnings, func(text string) bool { return slices.Contains(put.Routine, text) })
+			if fmt.Sprint(rest) != want || len(put.Routine) == 0 {
+				t.Errorf("nodes %s: warnings %q besides %q, want %s", nodes, rest, put.Routine, want)
+			}
+		}
 	})
 }

@@ -30,7 +30,7 @@ const (
 //
 //   - An existing cluster keeps its data root if the manifest has none, or has a relative path that
 //     may mean it. If the manifest has replicas, the nodes keep their ports, and added nodes get
-//     free ones.
+//     those of Cluster.ChoosePorts.
 //   - A new cluster with replicas gets ports that no other cluster has. If there are other clusters,
 //     it also avoids ports for which portFree is false. portFree may be nil.
 //   - A new cluster without a data root gets clusters/NAME below the default one, if another cluster
@@ -51,7 +51,7 @@ func Place(documents []Document, existing []v1alpha1.Cluster, portFree func(port
 			continue
 		}
 		if d.unplaced.ports {
-			keepPorts(c, &existing[i], placed, portFree)
+			warnings = append(warnings, keepPorts(c, &existing[i], placed, portFree)...)
 		}
 		if warning := d.keepRoot(c, existing[i].Spec.DataRoot); warning != "" {
 			warnings = append(warnings, warning)
@@ -83,24 +83,21 @@ func Place(documents []Document, existing []v1alpha1.Cluster, portFree func(port
 	return warnings
 }
 
-// keepPorts gives the nodes of c the ports that they have in old. A new node gets the first free ports
-// after those of the node before it. If there are none, the controller reports the collision.
-func keepPorts(c, old *v1alpha1.Cluster, all []v1alpha1.Cluster, portFree func(port int) bool) {
+// keepPorts gives the nodes of c the ports that they have in old, and chooses those of new nodes. If
+// none are free, the controller reports the collision.
+func keepPorts(c, old *v1alpha1.Cluster, all []v1alpha1.Cluster, portFree func(port int) bool) (warnings []string) {
 	var taken []v1alpha1.NodeSpec
 	for _, other := range all {
 		taken = append(taken, other.AllNodes()...)
 	}
 	known := v1alpha1.ClusterSpec{Nodes: old.AllNodes()}
-	from := old.Spec.Nodes[0].Ports()
 	for i, n := range c.Spec.Nodes {
 		if was, ok := known.Node(n.ID); ok {
-			from = was.Ports()
-		} else {
-			from, _ = v1alpha1.FreePorts(n.Host, from, 1, taken, func(_ string, port int) bool { return portFree == nil || portFree(port) })
+			c.Spec.Nodes[i] = n.WithPorts(was.Ports())
 		}
-		c.Spec.Nodes[i] = n.WithPorts(from)
-		taken = append(taken, c.Spec.Nodes[i])
 	}
+	warnings, _ = old.ChoosePorts(c.Spec.Nodes, taken, func(_ string, port int) bool { return portFree == nil || portFree(port) })
+	return warnings
 }
 
 // keepRoot gives c its current data root, unless the manifest clearly means another one. It returns

@@ -18,6 +18,7 @@ import (
 
 	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config"
+	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -75,9 +76,14 @@ func (a *app) scaleNodes(ctx context.Context, name string, o scaleOptions) error
 		return err
 	}
 	c := v.ClusterObject()
-	if err := cmp.Or(o.checkCurrent(c), c.Scale(o.to, nil)); err != nil {
+	if err := o.checkCurrent(c); err != nil {
 		return err
 	}
+	warnings, err := c.Scale(o.to, nil)
+	if err != nil {
+		return err
+	}
+	a.warn(warnings)
 	change := &layoutChange{applyOptions: o.applyOptions, before: v, wanted: c, revision: v.Layout.Revision + 1, result: "scaled"}
 	if err := a.changeLayout(ctx, change); err != nil {
 		return err
@@ -155,6 +161,9 @@ func (a *app) changeLayout(ctx context.Context, c *layoutChange) error {
 		result, refusal = c.result, c.submit(ctx)
 	case readdressed != nil:
 		a.warn([]string{fmt.Sprintf("the new addresses of %s take effect when the nodes restart with this file", strings.Join(readdressed, ", "))})
+	}
+	if refusal == nil {
+		a.warn(plan.ToleranceWarnings(len(c.before.Layout.Wanted()), len(c.wanted.Spec.Nodes)))
 	}
 	if c.plan && (refusal == nil || apiclient.RefusalCode(refusal) == http.StatusConflict) {
 		return a.showPlan(c.asPlan(result, refusal))

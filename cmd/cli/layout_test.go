@@ -14,7 +14,9 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/nodestatus"
 	"github.com/wiber/wiber/topics/web"
 	"github.com/wiber/wiber/topics/wire"
@@ -89,6 +91,7 @@ func TestCommandsWithoutAController(t *testing.T) {
 		{command: "scale --replicas 3 --plan", output: `Move: n4 joins and copies 1 shard \(about 5Mi\)\n  To copy: about 5Mi\n$`},
 		{command: "scale --replicas 3 --dry-run=server", output: `^cluster.wiber.dev/default scaled \(server dry run\)\n$`},
 		{command: "scale --replicas 1 --plan", output: `Move: n3 leaves .*\n  Blocked: no majority\n$`, status: 1},
+		{command: "scale --remove n1,n3", output: `would have no nodes without n1, n3`, status: 1},
 		{command: "scale --replicas 1", output: `\(Conflict\): no majority\n$`, status: 1},
 		{command: "scale --replicas 3 --current-replicas 5", output: `has 2 nodes, but --current-replicas is 5`, status: 1},
 		{command: "scale --replicas 3 --host a --host b", output: `got 2 hosts, but the number of new nodes is 1`, status: 1},
@@ -128,5 +131,20 @@ func TestJoiningNodesDoNotCountForTheMajority(t *testing.T) {
 	}
 	if got := (outage{down: []string{"n1"}}).warning(nodes); !strings.Contains(got, "it needs 1 of 1 node") {
 		t.Errorf("stopping the only voter: %q", got)
+	}
+}
+
+func TestShrinkingWithoutAControllerWarns(t *testing.T) {
+	layout := &nodestatus.Layout{}
+	for _, id := range []string{"n1", "n2", "n3"} {
+		layout.Nodes = append(layout.Nodes, nodestatus.LayoutNode{NodeAddress: nodestatus.NodeAddress{ID: id}, State: nodestatus.Member})
+	}
+	wanted := v1alpha1.NewCluster()
+	wanted.Spec.Nodes = []v1alpha1.NodeSpec{{ID: "n1"}, {ID: "n2"}}
+	var stdout, stderr bytes.Buffer
+	a := &app{stdout: newOutput(&stdout, timesvc.NewSystem(timesvc.Skew{})), stderr: &stderr}
+	err := a.changeLayout(t.Context(), &layoutChange{applyOptions: applyOptions{dryRun: "client"}, before: &apiclient.Survey{Layout: layout}, wanted: wanted})
+	if err != nil || !strings.Contains(stderr.String(), "survives from 1 to 0") || strings.Contains(stdout.String(), "survives") {
+		t.Errorf("%v, output %q, errors %q", err, &stdout, &stderr)
 	}
 }

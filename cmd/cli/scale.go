@@ -16,6 +16,7 @@ import (
 
 	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config"
+	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -31,12 +32,12 @@ type scaleOptions struct {
 func (a *app) scaleCommand() *cobra.Command {
 	var o scaleOptions
 	var name string
-	var hosts []string
+	var hosts, remove []string
 	cmd := &cobra.Command{
 		Use:   "scale [cluster/NAME] --replicas N",
 		Short: "Add or remove nodes",
-		Long: `Changes the number of a cluster's nodes while it runs. The names and ports of new nodes
-continue those of the existing ones, and the nodes with the highest numbers leave first.
+		Long: `Changes the number of a cluster's nodes while it runs. New nodes get the numbers after the
+highest one, and the ports that belong to their numbers. The highest numbers leave first.
 Each new node copies all shards. A node that leaves exits when the cluster no longer needs
 it, and its folder is kept.
 
@@ -46,11 +47,12 @@ For nodes that run without a controller, use --nodes. scale then says which node
 		Example: `  wiberctl scale --replicas 5 --wait
   wiberctl scale cluster/demo --replicas 3 --plan
   wiberctl scale --replicas 5 --host m4,m5
-  wiberctl scale --remove n2 --nodes 127.0.0.1:9101`,
+  wiberctl scale --remove n1,n2 --nodes 127.0.0.1:9101`,
 		Annotations:       map[string]string{outputsKey: writeOutputs},
 		ValidArgsFunction: a.completeObject("cluster"),
 		Args:              parsed(&name, parseScaled),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			o.to.Host, o.to.Remove = strings.Join(hosts, ","), strings.Join(remove, ",")
 			if cmd.Flags().Changed("replicas") == (o.to.Remove != "") {
 				return usage(cmd, errors.New("specify either --replicas N or --remove NODE"))
 			}
@@ -60,7 +62,6 @@ For nodes that run without a controller, use --nodes. scale then says which node
 			if err := a.checkApplyFlags(cmd, o.applyOptions); err != nil {
 				return err
 			}
-			o.to.Host = strings.Join(hosts, ",")
 			if a.surveyor != nil {
 				return a.scaleNodes(cmd.Context(), name, o)
 			}
@@ -71,7 +72,7 @@ For nodes that run without a controller, use --nodes. scale then says which node
 	flags.IntVar(&o.to.Replicas, "replicas", 0, "the `number` of nodes that the cluster should have")
 	flags.IntVar(&o.current, "current-replicas", -1, "fail unless the cluster has this `number` of nodes now")
 	flags.StringSliceVar(&hosts, "host", nil, "the `hosts` of the new nodes: one for each, or one for all (default: that of the last node, if all are on one machine)")
-	flags.StringVar(&o.to.Remove, "remove", "", "remove this `node`")
+	flags.StringSliceVar(&remove, "remove", nil, "remove these `nodes`")
 	flags.BoolVar(&o.wait, "wait", false, "wait until the nodes have joined or left")
 	flags.DurationVar(&o.timeout, "timeout", time.Hour, "how long --wait waits; the change continues afterwards")
 	flags.BoolVar(&o.plan, "plan", false, "change nothing, and print the moves and the bytes to copy")
@@ -114,16 +115,17 @@ func (a *app) scale(ctx context.Context, name string, o scaleOptions) error {
 	if err != nil {
 		return err
 	}
-	answer, err := scaleCluster(ctx, s, c, o)
+	answer, err := a.scaleCluster(ctx, s, c, o)
 	if err != nil {
 		return err
 	}
+	a.warn(answer.Warnings())
 	if o.plan {
-		plan := new(v1alpha1.Plan)
-		if json.Unmarshal(answer.Body, plan) != nil {
+		planned := new(v1alpha1.Plan)
+		if json.Unmarshal(answer.Body, planned) != nil {
 			return apiclient.StrangerError(s.Base)
 		}
-		return a.showPlan(plan)
+		return a.showPlan(planned)
 	}
 	scaled := new(v1alpha1.Cluster)
 	if json.Unmarshal(answer.Body, scaled) != nil {
@@ -133,7 +135,6 @@ func (a *app) scale(ctx context.Context, name string, o scaleOptions) error {
 	if slices.Equal(nodeIDs(scaled), nodeIDs(c)) {
 		result = "unchanged"
 	}
-	a.warn(answer.Warnings())
 	done := results{app: a}
 	done.add(scaled, answer.Body, result+dryRunSuffix(o.dryRun))
 	if err := done.flush(); err != nil || o.dryRun != "none" {
@@ -149,12 +150,14 @@ func (a *app) scale(ctx context.Context, name string, o scaleOptions) error {
 }
 
 // scaleCluster returns the changed cluster or, with --plan, the plan.
-func scaleCluster(ctx context.Context, s *apiclient.Client, c *v1alpha1.Cluster, o scaleOptions) (answer apiclient.Response, err error) {
+func (a *app) scaleCluster(ctx context.Context, s *apiclient.Client, c *v1alpha1.Cluster, o scaleOptions) (answer apiclient.Response, err error) {
 	query := url.Values{}
 	switch {
 	case o.dryRun == "client":
 		scaled := c.Clone()
-		if err = scaled.Scale(o.to, nil); err == nil {
+		warnings, err := scaled.Scale(o.to, nil)
+		if err == nil {
+			a.warn(append(warnings, plan.ToleranceWarnings(len(c.Spec.Nodes), len(scaled.Spec.Nodes))...))
 			answer.Body, err = json.Marshal(scaled)
 		}
 		return answer, err

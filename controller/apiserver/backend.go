@@ -162,4 +162,6 @@ type Put struct {
 	Result string
 	// Warnings are shown to the user. They are sent in the Warning headers of the response.
 	Warnings []string
+	// Routine has those of the Warnings that only say what the change does, such as adding a node.
+	Routine []string
 }

@@ -12,7 +12,7 @@ import (
 type scaler interface {
 	// Scaled returns a cluster with other nodes, and stores nothing. The result has the resourceVersion
 	// of the cluster that it was made from.
-	Scaled(name string, to v1alpha1.Scale) (*v1alpha1.Cluster, error)
+	Scaled(name string, to v1alpha1.Scale) (_ *v1alpha1.Cluster, warnings []string, _ error)
 }
 
 func (s *Server) routeScale(mux *web.Mux) {
@@ -36,11 +36,12 @@ func (s *Server) scale(w http.ResponseWriter, r *http.Request) error {
 	if !ok {
 		return v1alpha1.NewStatus(v1alpha1.ReasonNotFound, "this controller does not support scaling")
 	}
-	cl, err := back.Scaled(r.PathValue("name"), to)
+	cl, warnings, err := back.Scaled(r.PathValue("name"), to)
 	if err != nil {
 		return err
 	}
 	if plan {
+		warn(w, warnings)
 		return s.answerPlan(w, r, []v1alpha1.Object{cl})
 	}
 	put, err := s.back.PutCluster(cl, dry)
@@ -50,7 +51,7 @@ func (s *Server) scale(w http.ResponseWriter, r *http.Request) error {
 	if !dry {
 		s.warnUnsaved(w)
 	}
-	warn(w, put.Warnings)
+	warn(w, append(warnings, put.Warnings...))
 	w.Header().Set(v1alpha1.ResultHeader, put.Result)
 	return web.WriteJSON(w, http.StatusOK, put.Object)
 }

@@ -12,8 +12,8 @@ import (
 
 type scaling struct{ explaining }
 
-func (scaling) Scaled(name string, to v1alpha1.Scale) (*v1alpha1.Cluster, error) {
-	return &v1alpha1.Cluster{ObjectMeta: v1alpha1.ObjectMeta{Name: fmt.Sprint(name, to)}}, nil
+func (scaling) Scaled(name string, to v1alpha1.Scale) (*v1alpha1.Cluster, []string, error) {
+	return &v1alpha1.Cluster{ObjectMeta: v1alpha1.ObjectMeta{Name: fmt.Sprint(name, to)}}, []string{"another port"}, nil
 }
 
 func (scaling) PutCluster(cl *v1alpha1.Cluster, dryRun bool) (Put, error) {
@@ -35,6 +35,9 @@ func TestScaleRoute(t *testing.T) {
 		handler.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "http://"+host+apiPrefix+"clusters/demo/scale?"+query, nil))
 		if !strings.Contains(w.Body.String(), want) {
 			t.Errorf("%s: %d %s, want %s", query, w.Code, w.Body, want)
+		}
+		if got := w.Header().Get("Warning"); w.Code == http.StatusOK && !strings.Contains(got, "another port") {
+			t.Errorf("%s: warning %q", query, got)
 		}
 	}
 }

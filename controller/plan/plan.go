@@ -154,6 +154,19 @@ type State struct {
 // Quorum returns the size of a majority of n nodes.
 func Quorum(n int) int { return n/2 + 1 }
 
+// ToleranceWarnings returns a warning if a cluster survives fewer failures after the number of its nodes
+// has changed, and otherwise nil.
+func ToleranceWarnings(before, after int) []string {
+	was, is, nodes := before-Quorum(before), after-Quorum(after), "nodes"
+	if is >= was {
+		return nil
+	}
+	if after == 1 {
+		nodes = "node"
+	}
+	return []string{fmt.Sprintf("lowers the number of node failures that the cluster survives from %d to %d: it will have %d %s instead of %d", was, is, after, nodes, before)}
+}
+
 // OtherKey returns the nodes whose key differs from the controller's, and whether they form a
 // quorum. If they do, no node is restarted for new settings, because it would get the controller's
 // key and could not connect to them. A cluster of one node has no such problem.

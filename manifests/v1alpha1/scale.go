@@ -17,20 +17,24 @@ type Scale struct {
 	// Host is the host of all added nodes, or a comma-separated list with one host for each. Default:
 	// that of the last node. A cluster on several machines has no default.
 	Host string
-	// Remove is the id of one node to remove.
+	// Remove is a comma-separated list of the ids of the nodes to remove.
 	Remove string
 }
 
-// Scale adds nodes to the spec, or removes some. The names and ports of new nodes continue those of the
-// existing ones, and skip ports for which portFree, which may be nil, is false. The nodes with the highest
-// numbers are removed first. A spec with a NodeTemplate gets the template's first nodes instead. The spec
-// must be valid, and stays unchanged after an error.
-func (c *Cluster) Scale(to Scale, portFree func(host string, port int) bool) error {
-	nodes, err := c.scaled(to, portFree)
-	if err == nil {
-		c.Spec.SetNodes(nodes)
+// Scale adds nodes to the spec, or removes some. The names of new nodes continue after the highest number,
+// and the nodes with the highest numbers are removed first. For their ports, portFree and the warnings, see
+// ChoosePorts. A spec with a NodeTemplate gets the template's first nodes instead. The spec must be valid,
+// and stays unchanged after an error.
+func (c *Cluster) Scale(to Scale, portFree func(host string, port int) bool) (warnings []string, err error) {
+	nodes, err := c.scaled(to)
+	if err == nil && (c.Spec.NodeTemplate.IsZero() || to.Host != "") {
+		warnings, err = c.ChoosePorts(nodes, nil, portFree)
 	}
-	return err
+	if err != nil {
+		return nil, err
+	}
+	c.Spec.SetNodes(nodes)
+	return warnings, nil
 }
 
 // SetNodes replaces the nodes. A replication factor that equals the default follows their number.
@@ -41,13 +45,13 @@ func (s *ClusterSpec) SetNodes(nodes []NodeSpec) {
 	s.Nodes = nodes
 }
 
-func (c *Cluster) scaled(to Scale, portFree func(host string, port int) bool) ([]NodeSpec, error) {
+func (c *Cluster) scaled(to Scale) ([]NodeSpec, error) {
 	nodes, hosts := cloneNodes(c.Spec.Nodes), strings.Split(to.Host, ",")
 	switch {
 	case to.Remove != "" && (to.Replicas != 0 || to.Host != ""):
 		return nil, errors.New("a node to remove cannot be combined with a number of nodes or a host")
 	case to.Remove != "":
-		return c.without(to.Remove)
+		return c.without(strings.Split(to.Remove, ","))
 	case to.Replicas < 1 || to.Replicas > MaxNodes:
 		return nil, fmt.Errorf("cannot scale to %d nodes; the range is 1 to %d (to stop all nodes, use wiberctl stop)", to.Replicas, MaxNodes)
 	case to.Replicas == len(nodes):
@@ -73,7 +77,7 @@ func (c *Cluster) scaled(to Scale, portFree func(host string, port int) bool) ([
 	}
 	stopped := !slices.ContainsFunc(nodes, func(n NodeSpec) bool { return !n.Stopped })
 	for i := range to.Replicas - len(nodes) {
-		n, err := nextNode(nodes, c.Leaving(), hosts[i%len(hosts)], portFree)
+		n, err := nextNode(nodes, c.Leaving(), hosts[i%len(hosts)])
 		if err != nil {
 			return nil, err
 		}
@@ -83,13 +87,19 @@ func (c *Cluster) scaled(to Scale, portFree func(host string, port int) bool) ([
 	return nodes, nil
 }
 
-func (c *Cluster) without(id string) ([]NodeSpec, error) {
-	nodes := slices.DeleteFunc(cloneNodes(c.Spec.Nodes), func(n NodeSpec) bool { return n.ID == id })
-	switch len(nodes) {
-	case len(c.Spec.Nodes):
-		return nil, fmt.Errorf("cluster %s has no node %q", c.Name, id)
-	case 0:
-		return nil, fmt.Errorf("%s is the only node of cluster %s; delete the cluster instead", id, c.Name)
+func (c *Cluster) without(ids []string) ([]NodeSpec, error) {
+	var all []string
+	for _, n := range c.Spec.Nodes {
+		all = append(all, n.ID)
+	}
+	for _, id := range ids {
+		if !slices.Contains(all, id) {
+			return nil, fmt.Errorf("cluster %s has no node %q; its nodes are %s", c.Name, id, strings.Join(all, ", "))
+		}
+	}
+	nodes := slices.DeleteFunc(cloneNodes(c.Spec.Nodes), func(n NodeSpec) bool { return slices.Contains(ids, n.ID) })
+	if len(nodes) == 0 {
+		return nil, fmt.Errorf("cluster %s would have no nodes without %s; delete the cluster instead", c.Name, strings.Join(all, ", "))
 	}
 	return nodes, nil
 }
@@ -115,9 +125,9 @@ func highest(nodes []NodeSpec) (index int) {
 	return index
 }
 
-// nextNode returns the node that follows the highest one. If a leaving node has that name, it returns
-// with its address.
-func nextNode(nodes, leaving []NodeSpec, host string, portFree func(host string, port int) bool) (NodeSpec, error) {
+// nextNode returns the node that follows the highest one, without ports. If a leaving node has that name,
+// it returns with its ports.
+func nextNode(nodes, leaving []NodeSpec, host string) (NodeSpec, error) {
 	last := nodes[highest(nodes)]
 	prefix, number, width := splitID(last.ID)
 	if number < 0 {
@@ -131,43 +141,7 @@ func nextNode(nodes, leaving []NodeSpec, host string, portFree func(host string,
 	if last.KafkaAdvertise != "" {
 		return n, fmt.Errorf("node %s has kafkaAdvertise, so a new node needs its own; add the node to spec.nodes, and apply the manifest", last.ID)
 	}
-	ports, ok := FreePorts(n.Host, last.Ports(), portStep(nodes, last), slices.Concat(nodes, leaving), portFree)
-	if !ok {
-		return n, fmt.Errorf("found no free ports for node %s above %d; add the node to spec.nodes, and apply the manifest", n.ID, last.Port)
-	}
-	return n.WithPorts(ports), nil
-}
-
-// portStep returns the distance between the client port of last and the next lower one on its host, or 1.
-func portStep(nodes []NodeSpec, last NodeSpec) int {
-	below := 0
-	for _, n := range nodes {
-		if n.Host == last.Host && n.Port < last.Port {
-			below = max(below, n.Port)
-		}
-	}
-	if step := last.Port - below; below > 0 && step <= 1000 {
-		return step
-	}
-	return 1
-}
-
-// FreePorts adds step to all of the ports from, until none of them belongs to one of the nodes, and
-// portFree, which may be nil, is true for each. It reports false if there are no such ports.
-func FreePorts(host string, from Ports, step int, nodes []NodeSpec, portFree func(host string, port int) bool) (Ports, bool) {
-	taken := map[socket]bool{}
-	for _, n := range nodes {
-		for _, port := range n.Ports().All() {
-			taken[newSocket(n.Host, port)] = true
-		}
-	}
-	inUse := func(port int) bool { return taken[newSocket(host, port)] || portFree != nil && !portFree(host, port) }
-	for p := from; slices.Max(p.All()) <= maxPort; p = (Ports{p.Port + step, p.PeerPort + step, p.HTTPPort + step, p.KafkaPort + step}) {
-		if !slices.ContainsFunc(p.All(), inUse) {
-			return p, true
-		}
-	}
-	return from, false
+	return n, nil
 }
 
 // ValidateUpdate checks whether the cluster old may be changed to c. Both clusters must be valid

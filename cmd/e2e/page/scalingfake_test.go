@@ -15,7 +15,7 @@ func (f *fakeController) scale(w http.ResponseWriter, r *http.Request) {
 	c.Spec = f.spec
 	f.mu.Unlock()
 	replicas, _ := strconv.Atoi(r.FormValue("replicas"))
-	switch err := c.Scale(v1alpha1.Scale{Replicas: replicas, Host: r.FormValue("host"), Remove: r.FormValue("remove")}, nil); {
+	switch _, err := c.Scale(v1alpha1.Scale{Replicas: replicas, Host: r.FormValue("host"), Remove: r.FormValue("remove")}, nil); {
 	case err != nil:
 		w.WriteHeader(http.StatusBadRequest)
 		answerJSON(w, v1alpha1.NewStatus(v1alpha1.ReasonBadRequest, "%v", err))

@@ -36,12 +36,26 @@ func (c *Change) Entry(result string) v1alpha1.ObjectPlan {
 	return entry
 }
 
-// Warnings returns a summary of the change, which an apply prints.
-func (c *Change) Warnings() []string {
+// Summary is what an apply prints about a change. Routine has those of the Warnings that only say what
+// the change does.
+type Summary struct{ Warnings, Routine []string }
+
+func (s *Summary) warn(format string, args ...any) {
+	s.Warnings = append(s.Warnings, fmt.Sprintf(format, args...))
+}
+
+func (s *Summary) note(format string, args ...any) {
+	s.warn(format, args...)
+	s.Routine = append(s.Routine, s.Warnings[len(s.Warnings)-1])
+}
+
+// Summary returns the summary of the change.
+func (c *Change) Summary() (s Summary) {
 	if c.Old == nil {
-		return nil
+		return s
 	}
-	warnings := append(c.moves(), c.scalingWarnings()...)
+	s.Warnings = c.moves()
+	c.summarizeScaling(&s)
 	var stopped, restarted []string
 	for _, n := range c.New.Spec.Nodes {
 		if n.Stopped {
@@ -50,13 +64,13 @@ func (c *Change) Warnings() []string {
 		switch was, ok := c.Old.Spec.Node(n.ID); {
 		case !ok || was.Stopped == n.Stopped:
 		case n.Stopped:
-			warnings = append(warnings, "stops "+n.ID)
+			s.note("stops %s", n.ID)
 		default:
-			warnings = append(warnings, fmt.Sprintf("starts %s, which was stopped", n.ID))
+			s.note("starts %s, which was stopped", n.ID)
 		}
 	}
 	if c.Old.Spec.SettingsHash() == c.New.Spec.SettingsHash() {
-		return warnings
+		return s
 	}
 	for _, a := range c.Actions {
 		if a.Action == v1alpha1.ActionRestart && !slices.Contains(restarted, a.Node) {
@@ -66,18 +80,18 @@ func (c *Change) Warnings() []string {
 	switch len(restarted) {
 	case 0:
 	case 1:
-		warnings = append(warnings, fmt.Sprintf("restarts %s to apply the new settings", restarted[0]))
+		s.note("restarts %s to apply the new settings", restarted[0])
 	default:
-		warnings = append(warnings, fmt.Sprintf("restarts %s, one after the other, to apply the new settings", strings.Join(restarted, ", ")))
+		s.note("restarts %s, one after the other, to apply the new settings", strings.Join(restarted, ", "))
 	}
 	switch {
 	case len(c.Outdated) == 0:
 	case len(restarted) == 0 && len(stopped) > 0 && slices.ContainsFunc(c.Outdated, func(a plan.Action) bool { return a.Quorum }):
-		warnings = append(warnings, fmt.Sprintf("the nodes keep their previous settings: with %s stopped, none can be restarted without losing the quorum", strings.Join(stopped, ", ")))
+		s.warn("the nodes keep their previous settings: with %s stopped, none can be restarted without losing the quorum", strings.Join(stopped, ", "))
 	default:
-		warnings = append(warnings, fmt.Sprintf("not all nodes get the new settings: %s waits: %s", c.Outdated[0].Node, c.Outdated[0].Reason))
+		s.warn("not all nodes get the new settings: %s waits: %s", c.Outdated[0].Node, c.Outdated[0].Reason)
 	}
-	return warnings
+	return s
 }
 
 // moves returns a warning for each node that gets another host.

@@ -33,7 +33,7 @@ func TestWarningsSummariseThePreview(t *testing.T) {
 	} {
 		c := &Change{Old: testCluster("demo"), New: testCluster("demo")}
 		change(c)
-		if got := strings.Join(c.Warnings(), "; "); got != want {
+		if got := strings.Join(c.Summary().Warnings, "; "); got != want {
 			t.Errorf("\n got %s\nwant %s", got, want)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
 )
@@ -108,19 +109,19 @@ func (c *Change) shardMoves() (moves []v1alpha1.Move, bytes uint64) {
 	return moves, bytes
 }
 
-// scalingWarnings returns what an apply prints about a change of the nodes.
-func (c *Change) scalingWarnings() (warnings []string) {
+// summarizeScaling adds what an apply prints about a change of the nodes.
+func (c *Change) summarizeScaling(s *Summary) {
 	if c.New.LayoutRequest().Revision == c.Old.LayoutRequest().Revision {
-		return nil
+		return
 	}
 	if len(c.Joining) > 0 {
-		warnings = append(warnings, fmt.Sprintf("adds %s; every node gets a copy of all data", strings.Join(c.Joining, ", ")))
+		s.note("adds %s; every node gets a copy of all data", strings.Join(c.Joining, ", "))
 	}
 	if len(c.Leaving) > 0 {
-		warnings = append(warnings, fmt.Sprintf("removes %s; a node runs until the others no longer need it, and its folder is kept", strings.Join(c.Leaving, ", ")))
+		s.note("removes %s; a node runs until the others no longer need it, and its folder is kept", strings.Join(c.Leaving, ", "))
 	}
+	s.Warnings = append(s.Warnings, plan.ToleranceWarnings(len(c.Old.Spec.Nodes), len(c.New.Spec.Nodes))...)
 	if c.Unscaled != "" {
-		warnings = append(warnings, "the change is not completed yet: "+c.Unscaled)
+		s.warn("the change is not completed yet: %s", c.Unscaled)
 	}
-	return warnings
 }
