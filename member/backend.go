@@ -202,7 +202,7 @@ func (b nodeBackend) Status() nodestatus.Status {
 	if b.n.folder.Removed() {
 		s.Problems = append(s.Problems, b.n.removedFolder())
 	}
-	s.Load = b.n.load.Load()
+	s.Load = withMessageBytes(b.n.load.Load(), b.Engine)
 	return s
 }
 

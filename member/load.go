@@ -49,7 +49,6 @@ func (n *node) loadLoop(ctx context.Context, e *Engine, srv *server.Server) {
 		if i > 0 {
 			l := now.load(samples[0])
 			l.MemoryBytes = residentBytes()
-			l.MessageBytes = e.messageBytes()
 			free, err := n.folder.fs.Free(n.dir)
 			l.DiskBytes = folder.sample(free)
 			if err == nil {
@@ -71,6 +70,17 @@ func (n *node) loadLoop(ctx context.Context, e *Engine, srv *server.Server) {
 		case <-ticker.C():
 		}
 	}
+}
+
+// withMessageBytes returns a copy of a sampled load, which may be nil, with the current size of the
+// messages. A sample would miss those that were just published.
+func withMessageBytes(sampled *nodestatus.Load, e *Engine) *nodestatus.Load {
+	if sampled == nil {
+		return nil
+	}
+	l := *sampled
+	l.MessageBytes = e.messageBytes()
+	return &l
 }
 
 // load returns the load since an earlier sample.
