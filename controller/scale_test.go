@@ -410,3 +410,13 @@ func TestOnlyLostToleranceIsMoreThanRoutine(t *testing.T) {
 		}
 	})
 }
+
+func TestRecoveryFromALostMajorityIsAnEvent(t *testing.T) {
+	scalingStory(t, func(t *testing.T, w *world, catalogue *fakeCatalogue) {
+		catalogue.set(func() { catalogue.layout.Recovery = 1 })
+		w.pass(time.Minute)
+		w.restartWith(nil)
+		w.pass(time.Minute)
+		follows(t, w.eventLines(v1alpha1.KindCluster, "demo"), "Warning MajorityRecovered×1 recovered from a lost majority")
+	})
+}

@@ -16,11 +16,16 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wiber/wiber/cmd/internal/apiclient"
+	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// recoverPoll is how often recover asks whether the nodes have recovered.
-const recoverPoll = 100 * time.Millisecond
+const (
+	// recoverPoll is how often recover asks whether the nodes have recovered.
+	recoverPoll = 100 * time.Millisecond
+	// noticeTimeout limits the wait for the controller to notice a recovery.
+	noticeTimeout = 15 * time.Second
+)
 
 // recoverCommand lets the surviving nodes continue without a lost majority.
 func (a *app) recoverCommand() *cobra.Command {
@@ -79,6 +84,7 @@ func (a *app) recover(ctx context.Context, lost []string, accept bool) error {
 	if err := a.awaitRecovery(ctx, node, r.Number); err != nil {
 		return fmt.Errorf(`%w; the recovery continues, see "wiberctl status" and the logs of the nodes`, err)
 	}
+	a.awaitNotice(ctx)
 	fmt.Fprintf(a.stdout, "recovered without %s\nA lost node rejoins when it is started with an empty folder. If it will not, remove it from the manifest.\n", strings.Join(r.Lost, ", "))
 	return nil
 }
@@ -132,6 +138,22 @@ func (a *app) awaitRecovery(ctx context.Context, node *apiclient.Client, number 
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-ticker.C():
+		}
+	}
+}
+
+// awaitNotice waits until the controller reports a quorum, if the nodes were found through one. The
+// recovery is complete either way, so an error only ends the wait.
+func (a *app) awaitNotice(ctx context.Context) {
+	if given, _ := a.settings.Nodes(); len(given) > 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, noticeTimeout)
+	defer cancel()
+	for s := a.controller(); ; {
+		c, err := findCluster(ctx, s, s.Cluster)
+		if err != nil || v1alpha1.IsConditionTrue(c.Status.Conditions, v1alpha1.ClusterQuorumAvailable) || pause(ctx, a.clock, recoverPoll) != nil {
+			return
 		}
 	}
 }

@@ -74,6 +74,8 @@ const (
 	// About a cluster.
 	EventScalingStarted  = "ScalingStarted"
 	EventScalingComplete = "ScalingComplete"
+	// EventMajorityRecovered: the surviving nodes continue without a lost majority, by user request.
+	EventMajorityRecovered = "MajorityRecovered"
 	// About a node.
 	EventNodeJoined  = "NodeJoined"  // an added node has become a member
 	EventNodeRemoved = "NodeRemoved" // the cluster no longer needs the node; the message names its folder

@@ -55,6 +55,9 @@ func (m *scaling) observe(s *step, n *Node) {
 }
 
 func (m *scaling) take(s *step, layout *nodestatus.Layout) {
+	if m.layout != nil && layout.Recovery > m.layout.Recovery {
+		s.warning(nil, v1alpha1.EventMajorityRecovered, "recovered from a lost majority by user request (recovery %d); messages that only the lost nodes had are lost", layout.Recovery)
+	}
 	if m.layout == nil || m.layout.Index != layout.Index {
 		m.changedAt, m.mark = s.now.Mono, s.looks
 	}
