@@ -14,24 +14,27 @@ import (
 // at that seed, or at seed 1 if the bug is not listed. If the code has changed and the seed no
 // longer catches the bug, the search continues with the other seeds.
 var firstSeed = map[string]uint64{
-	planted.AgeByTimestamps:       4,
-	planted.ChainWithoutMessages:  21,
-	planted.ClosedUnsynchronised:  13,
+	planted.AgeByTimestamps:       9,
+	planted.ChainWithoutMessages:  27,
+	planted.ClosedUnsynchronised:  20,
 	planted.ErasedAccepted:        4,
 	planted.ForgedStart:           9,
 	planted.ForgedTerm:            5,
 	planted.ForgottenKnown:        3,
 	planted.FreedBeforeCheckpoint: 2,
-	planted.GroupTermIgnored:      36,
+	planted.GroupTermIgnored:      3,
 	planted.LevelIgnored:          5,
-	planted.MovedBeforeSettled:    2,
-	planted.OlderCatalogue:        14,
+	planted.MovedBeforeSettled:    6,
+	planted.OlderCatalogue:        21,
 	planted.PartitionsIgnored:     4,
 	planted.ReadWithoutQuorum:     7,
+	planted.ShrinkOntoDead:        7,
 	planted.StaleAccepted:         2,
+	planted.StaleTarget:           3,
 	planted.TimeByStamps:          2,
 	planted.TruncateOnCRC:         4,
 	planted.UncheckedStamps:       4,
+	planted.WrongFounders:         3,
 }
 
 // symptom maps a bug to a text in the failure of the check that is meant for it. Other failures do
