@@ -14,6 +14,7 @@ import (
 	"math/rand/v2"
 	"path"
 	"sort"
+	"strings"
 	"sync"
 
 	"github.com/wiber/wiber/raftnode/vfs"
@@ -176,7 +177,7 @@ func (m *Mem) Flip(name string, off int64, bit uint) error {
 
 // FlipBack returns a function that undoes the Flip that was just made with the same arguments. The
 // function works even if the file was renamed or the power is off. It does nothing if the file's
-// content has changed.
+// content has changed, other than by a truncation after the bit.
 func (m *Mem) FlipBack(name string, off int64, bit uint) func() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -192,7 +193,7 @@ func (m *Mem) FlipBack(name string, off int64, bit uint) func() {
 	return func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if content() == flipped {
+		if off < n.data.size && strings.HasPrefix(flipped, content()) {
 			n.data.flip(off, 1<<(bit%8))
 			n.disk.flip(off, 1<<(bit%8))
 		}
