@@ -287,12 +287,14 @@ func (r ref) size() int   { return int(r.sizeType & (1<<sizeBits - 1)) }
 func (r ref) end() int64  { return int64(r.off) + entryHead + int64(r.size()) }
 func (r ref) data() int64 { return int64(r.off) + entryHead }
 
+func (r ref) entryType() raftpb.EntryType { return raftpb.EntryType(r.sizeType >> sizeBits) }
+
 // decodeEntry verifies and decodes a single entry. The entry's data aliases b.
 func decodeEntry(b []byte, r ref, group, index uint64) (*raftpb.Entry, error) {
 	if le.Uint32(b[4:]) != r.sizeType || entryCRC(b, group, index) != le.Uint32(b) {
 		return nil, fmt.Errorf("the checksum of entry %d of group %d is wrong", index, group)
 	}
-	term, typ := le.Uint64(b[8:]), raftpb.EntryType(r.sizeType>>sizeBits)
+	term, typ := le.Uint64(b[8:]), r.entryType()
 	e := &raftpb.Entry{Term: &term, Index: &index, Type: &typ}
 	if data := b[entryHead:]; len(data) > 0 {
 		e.Data = data[:len(data):len(data)]

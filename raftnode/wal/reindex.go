@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
 )
 
 // This file has what a caller needs to replace the damaged or missing index file of a segment. The
@@ -39,7 +41,8 @@ type Content struct {
 }
 
 // Contents calls fn with the contents of a sealed segment, in the order of the file. It leaves out
-// entries that were replaced. Content.Data is valid only during the call.
+// changes of the configuration, and entries that were replaced. Content.Data is valid only during
+// the call.
 func (w *WAL) Contents(number uint64, fn func(Content) error) error {
 	seg, err := w.sealedSegment(number)
 	if err != nil {
@@ -57,7 +60,7 @@ func (w *WAL) Contents(number uint64, fn func(Content) error) error {
 			return nil
 		}
 		r.each(func(index uint64, at ref, term uint64) {
-			if err == nil && entries[r.group].has(index, at) {
+			if err == nil && at.entryType() == raftpb.EntryNormal && entries[r.group].has(index, at) {
 				err = fn(Content{r.group, term, index, Pos{number, at.data()}, r.body[at.data()-r.off : at.end()-r.off]})
 			}
 		})
