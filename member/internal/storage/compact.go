@@ -25,12 +25,16 @@ const compactionRetry = 5 * time.Second
 
 // beginCompaction starts a compaction. The parameter all lists all segments, and candidates lists
 // those that may be compacted. If any segment is damaged, the compaction repairs that segment.
-// Otherwise it compacts some of the candidates, provided that enough of their data is dead.
+// Otherwise it compacts some of the candidates, provided that enough of their data is dead or is
+// stored twice.
 func (k *Keeper) beginCompaction(all, candidates []*usage) {
 	c := &compaction{}
 	if i := slices.IndexFunc(all, func(u *usage) bool { return u.damaged && k.c.Mono() >= u.retry }); i >= 0 {
 		c.victims = all[i : i+1]
 	} else if c.victims = k.mostlyDead(candidates); c.victims == nil {
+		c.victims = k.overlapping(candidates)
+	}
+	if c.victims == nil {
 		return
 	}
 	c.change.AsOf = k.appliedIndexes()
@@ -149,7 +153,7 @@ func (k *Keeper) spans(g *replica, segments, victims []*usage) (list []span) {
 		}
 		list = append(list, s)
 	}
-	return slices.DeleteFunc(list, func(s span) bool { return !s.copied })
+	return disjoint(slices.DeleteFunc(list, func(s span) bool { return !s.copied }))
 }
 
 // join tries to merge the previous span into s, and reports whether it did. A store segment that
