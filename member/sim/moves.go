@@ -27,8 +27,9 @@ type moves struct {
 	proposed map[proposalKey]uint64 // for each proposed change, the oldest target that it can serve
 	// needed has the numbers of the nodes without which one of the configurations since the last
 	// completed move has no majority.
-	needed map[uint64]bool
-	ended  bool // the cluster has come to rest, so no layout or configuration may change any more
+	needed  map[uint64]bool
+	arrived map[uint64]bool // the raft ids in the targets of all completed moves
+	ended   bool            // the cluster has come to rest, so no layout or configuration may change any more
 }
 
 type (
@@ -48,7 +49,7 @@ type (
 const silentTicks = 25
 
 func newMoves(w *world) *moves {
-	m := &moves{w: w, catalogue: topics.NewCatalogue(), proposed: map[proposalKey]uint64{}, needed: map[uint64]bool{}}
+	m := &moves{w: w, catalogue: topics.NewCatalogue(), proposed: map[proposalKey]uint64{}, needed: map[uint64]bool{}, arrived: map[uint64]bool{}}
 	var founders []uint64
 	for id := range uint64(w.o.Nodes) {
 		founders = append(founders, id+1)
@@ -144,6 +145,9 @@ func (m *moves) changed(before *topics.Layout) {
 	if len(before.Moving) > 0 && len(l.Moving) == 0 {
 		clear(m.needed)
 		m.need(l.Target.Voters)
+		for _, id := range l.Target.Voters {
+			m.arrived[id] = true
+		}
 		m.w.count("completed moves")
 	}
 	m.w.scaling.changed(before)

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"errors"
+	"slices"
 	"syscall"
 	"time"
 
@@ -339,6 +340,9 @@ func (n *node) apply(a raftnode.Apply) {
 	n.w.upgrade.applied(n, a)
 	n.w.checks.applied(n, a.Group)
 	n.engine.Applied(a.Group, a.Entries[len(a.Entries)-1].Index)
+	if slices.ContainsFunc(a.Entries, func(e raftnode.Entry) bool { return e.Conf != nil }) {
+		n.w.checks.replaced(n) // the moment at which a new replica is likeliest to be ready too early
+	}
 	n.wake()
 }
 

@@ -28,6 +28,7 @@ var firstSeed = map[string]uint64{
 	planted.OlderCatalogue:        21,
 	planted.PartitionsIgnored:     4,
 	planted.ReadWithoutQuorum:     7,
+	planted.ReadyWhenVoting:       3,
 	planted.ShrinkOntoDead:        7,
 	planted.StaleAccepted:         2,
 	planted.StaleTarget:           3,

@@ -35,8 +35,14 @@ func (c *checks) replaced(n *node) {
 	}
 	n.erased = false
 	c.w.count("new replicas of erased folders")
+	if n.engine.Membership().Revision > 0 { // the replacement is a move, whose end moves.moved checks
+		if !c.w.moves.arrived[n.id] {
+			c.fail("%s is ready, but no move to its new replica is complete", n.name)
+		}
+		return
+	}
 	if c.w.moves.layout.Revision > 0 {
-		return // the replacement was a move; see moves.moved
+		return // n does not know yet that the nodes have changed, so its peers are not the wanted ones
 	}
 	for g := range raftnode.GroupID(c.w.o.Shards + 1) {
 		index := c.promoted[replicaKey{g, n.id}]
