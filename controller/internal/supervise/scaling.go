@@ -21,7 +21,7 @@ const (
 	probeChanging = 100 * time.Millisecond
 	// awaitRemoval delays the restart of a leaving node that has exited without an error. Usually the
 	// cluster has removed it, and the next probes say so.
-	awaitRemoval = time.Second
+	awaitRemoval = 2 * probeEvery
 	// maxJoins is the number of addresses of listed nodes that an added node gets with --join.
 	maxJoins = 3
 )
