@@ -321,8 +321,9 @@ func TestPlanShowsMovesAndBytes(t *testing.T) {
 func TestScaleChoosesFreePorts(t *testing.T) {
 	scalingStory(t, func(t *testing.T, w *world, _ *fakeCatalogue) {
 		w.fake.TakePort("tcp", "127.0.0.1:9304", 99, "other")
-		cl, err := w.Scaled("demo", v1alpha1.Scale{Replicas: 4})
+		cl, warnings, err := w.Scaled("demo", v1alpha1.Scale{Replicas: 4})
 		must(t, err)
+		contains(t, fmt.Sprint(warnings), "n4 gets port 9105 instead of 9104")
 		if n := cl.Spec.Nodes[3]; n.ID != "n4" || n.Port != 9105 || cl.Spec.ReplicationFactor != 4 {
 			t.Errorf("got %+v", cl.Spec)
 		}
@@ -360,6 +361,62 @@ func TestMachineOfALeavingNodeRemainsAPeer(t *testing.T) {
 		}
 		g.cut.Store(peerC, context.DeadlineExceeded)
 		g.a.pass(share.Interval)
-		g.a.awaitNotSynced(v1alpha1.ControllerUnreachable, peerC)
+		g.a.awaitNotSynced(v1alpha1.ControllerUnreachable, peerC+", whose nodes are leaving")
+	})
+}
+
+func TestRemovalOfADeadMachineDoesNotAskToStartItsController(t *testing.T) {
+	peerStory(t, func(t *testing.T, g *peerGroup) {
+		g.apply(g.a, 1000)
+		g.cut.Store(peerC, context.DeadlineExceeded)
+		cl := g.demo(g.a, 1000)
+		cl.Spec.Nodes[2].ID, cl.Spec.Nodes[2].Host = "n4", "192.0.2.4"
+		put, err := g.a.PutCluster(cl, false)
+		must(t, err)
+		contains(t, fmt.Sprint(put.Warnings), peerC+", whose nodes are leaving, cannot be reached (no response); a majority", "--listen 192.0.2.4:8080")
+	})
+}
+
+// A copy from another machine has no status, so its last request looks new until a node reports the layout.
+func TestCompletedRequestInACopyJoinsNoNodeAgain(t *testing.T) {
+	scalingStory(t, func(t *testing.T, w *world, catalogue *fakeCatalogue) {
+		w.apply(numbered("1234"))
+		w.scalingIs(200*time.Millisecond, v1alpha1.ScalingMoving, "adding n4")
+		catalogue.finish()
+		w.scalingIs(time.Second, "Ready", "4 of 4")
+		cl, _ := w.Cluster("demo")
+		cl.Status = v1alpha1.ClusterStatus{}
+		must(t, w.store.UpdateStatus(cl))
+		w.restartWith(nil)
+		w.scalingIs(time.Second, "Ready", "4 of 4")
+		follows(t, w.eventLines(v1alpha1.KindNode, "n4"), "Normal NodeJoined×1")
+	})
+}
+
+func TestOnlyLostToleranceIsMoreThanRoutine(t *testing.T) {
+	scalingStory(t, func(t *testing.T, w *world, _ *fakeCatalogue) {
+		for nodes, want := range map[string]string{
+			"1234": "[]",
+			"124":  "[]",
+			"12":   "[lowers the number of node failures that the cluster survives from 1 to 0: it will have 2 nodes instead of 3]",
+			"1":    "[lowers the number of node failures that the cluster survives from 1 to 0: it will have 1 node instead of 3]",
+		} {
+			put, err := w.PutCluster(w.demo(numbered(nodes)), true)
+			must(t, err)
+			rest := slices.DeleteFunc(put.Warnings, func(text string) bool { return slices.Contains(put.Routine, text) })
+			if fmt.Sprint(rest) != want || len(put.Routine) == 0 {
+				t.Errorf("nodes %s: warnings %q besides %q, want %s", nodes, rest, put.Routine, want)
+			}
+		}
+	})
+}
+
+func TestRecoveryFromALostMajorityIsAnEvent(t *testing.T) {
+	scalingStory(t, func(t *testing.T, w *world, catalogue *fakeCatalogue) {
+		catalogue.set(func() { catalogue.layout.Recovery = 1 })
+		w.pass(time.Minute)
+		w.restartWith(nil)
+		w.pass(time.Minute)
+		follows(t, w.eventLines(v1alpha1.KindCluster, "demo"), "Warning MajorityRecovered×1 recovered from a lost majority")
 	})
 }

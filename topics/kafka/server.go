@@ -100,6 +100,8 @@ type Options struct {
 	// Internal is an optional listener on a second TCP port, which Serve also serves and closes. Its
 	// clients get the brokers' internal addresses.
 	Internal net.Listener
+	// Abort, when it is closed, ends a shutdown at once, because the Backend answers no more. Optional.
+	Abort <-chan struct{}
 }
 
 // Server serves the Kafka protocol.
@@ -110,6 +112,7 @@ type Server struct {
 	coordinator *Coordinator
 	groupsc     chan struct{} // signals that the coordinator may have loaded a group
 	open        atomic.Int64  // the number of open connections
+	hangUp      hangUp
 	strangers   strangers
 	scramKeys   *scramKeys
 	confirmer   *confirmer
@@ -160,6 +163,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	}
 	err := accept(ln)
 	defer s.o.Clock.AfterFunc(drainTimeout, cut).Stop()
+	defer closing(s.o.Abort, cut)()
 	wg.Wait()
 	return errors.Join(err, internalErr)
 }
@@ -174,6 +178,7 @@ func (s *Server) serveClient(drain, hard context.Context, nc net.Conn) {
 	default:
 		s.o.Shared.CountClients(1)
 		defer s.o.Shared.CountClients(-1)
+		defer s.hangUp.add(nc)()
 		newConn(s, nc).serve(drain, hard)
 	}
 }
