@@ -12,9 +12,9 @@ import (
 
 func init() {
 	apis[kmsg.OffsetCommit] = api{
-		oldest: 1, newest: 10, need: access.NeedRead,
+		oldest: 1, newest: 9, need: access.NeedRead,
 		layout: layout{str, i32, str, str.since(7), i64.since(2).until(4),
-			structs(str.until(9), uuid.since(10), structs(i32, i64, i64.until(1), i32.since(6), str))},
+			structs(str, structs(i32, i64, i64.until(1), i32.since(6), str))},
 		handle:        coordinates((*conn).offsetCommit),
 		dropAbandoned: true,
 	}
@@ -31,7 +31,7 @@ func (c *conn) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) 
 	var allowed []kmsg.OffsetCommitRequestTopic
 	var refused []kmsg.OffsetCommitResponseTopic
 	for _, want := range req.Topics {
-		if failure := c.authorizeOffsets(req.Version, &want.Topic, want.TopicID); failure != none {
+		if failure := c.code(c.authorize(want.Topic)); failure != none {
 			refused = append(refused, refuseCommits(failure, want)...)
 		} else {
 			allowed = append(allowed, want)
@@ -46,22 +46,9 @@ func (c *conn) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) 
 	return resp
 }
 
-// authorizeOffsets returns an error code unless the client may read a topic of an OffsetCommit or
-// OffsetFetch request. If the request has the topic's id instead of its name, it sets the name.
-func (c *conn) authorizeOffsets(version int16, name *string, id [16]byte) code {
-	if version >= firstIDVersion {
-		t := c.coordinator.topicWithID(id)
-		if t == nil {
-			return unknownTopicID
-		}
-		*name = t.Name
-	}
-	return c.code(c.authorize(*name))
-}
-
 func refuseCommits(c code, wanted ...kmsg.OffsetCommitRequestTopic) (refused []kmsg.OffsetCommitResponseTopic) {
 	for _, want := range wanted {
-		out := kmsg.OffsetCommitResponseTopic{Topic: want.Topic, TopicID: want.TopicID}
+		out := kmsg.OffsetCommitResponseTopic{Topic: want.Topic}
 		for _, p := range want.Partitions {
 			out.Partitions = append(out.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: c})
 		}
@@ -87,14 +74,8 @@ func (c *Coordinator) commitLocked(req *kmsg.OffsetCommitRequest, reply func(kms
 	var accepted []*kmsg.OffsetCommitResponseTopicPartition
 	for _, want := range req.Topics {
 		t, _ := c.o.Backend.Topic(want.Topic)
-		missing := unknownTopicOrPartition
-		if req.Version >= firstIDVersion {
-			if t = c.topicWithID(want.TopicID); t == nil {
-				missing = unknownTopicID
-			}
-		}
 		outs := make([]kmsg.OffsetCommitResponseTopicPartition, len(want.Partitions))
-		resp.Topics = append(resp.Topics, kmsg.OffsetCommitResponseTopic{Topic: want.Topic, TopicID: want.TopicID, Partitions: outs})
+		resp.Topics = append(resp.Topics, kmsg.OffsetCommitResponseTopic{Topic: want.Topic, Partitions: outs})
 		for i, p := range want.Partitions {
 			out := &outs[i]
 			out.Partition = p.Partition
@@ -102,7 +83,7 @@ func (c *Coordinator) commitLocked(req *kmsg.OffsetCommitRequest, reply func(kms
 			case refused != none:
 				out.ErrorCode = refused
 			case err != nil:
-				out.ErrorCode = missing
+				out.ErrorCode = unknownTopicOrPartition
 			case fenced != none:
 				out.ErrorCode = fenced
 			case len(orEmpty(p.Metadata)) > topics.MaxCommitMetadataBytes:

@@ -12,16 +12,10 @@ import (
 )
 
 func init() {
-	examples[kmsg.OffsetCommit] = example{versions: "1-10", allowed: "reader", request: func(int16) kmsg.Request {
+	examples[kmsg.OffsetCommit] = example{versions: "1-9", allowed: "reader", request: func(int16) kmsg.Request {
 		return &kmsg.OffsetCommitRequest{Group: "g", MemberID: "m1", Generation: 1, RetentionTimeMillis: -1,
-			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "orders", TopicID: ordersID(), Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 2, LeaderEpoch: 1, Metadata: new("note")}}}}}
+			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "orders", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 2, LeaderEpoch: 1, Metadata: new("note")}}}}}
 	}}
-}
-
-// ordersID returns the id of the topic "orders" of a new node.
-func ordersID() [16]byte {
-	t, _ := newNode().Topic("orders")
-	return topicID(t)
 }
 
 // commitIn returns a commit of version 9 in partition 0 of "orders" by a client that is not a member.
@@ -82,24 +76,5 @@ func TestCommitOfAMemberInAMissingGroup(t *testing.T) {
 			req.Version, req.Generation, req.MemberID, req.Topics[0].Topic = x.version, 1, "m1", x.topic
 			r.equal(fmt.Sprint(x), ask[*kmsg.OffsetCommitResponse](c, req).Topics[0].Partitions[0].ErrorCode, x.want)
 		}
-	})
-}
-
-func TestCommitByTopicID(t *testing.T) {
-	serve(t, func(r *rig) {
-		r.allow(testRules)
-		commit := func(c *client, id [16]byte) code {
-			req := commitIn("g", 4)
-			req.Version, req.Topics[0].TopicID = 10, id
-			out := ask[*kmsg.OffsetCommitResponse](c, req).Topics[0]
-			r.equal("id", out.TopicID, id)
-			return out.Partitions[0].ErrorCode
-		}
-		c, id := r.dial(), ordersID()
-		r.equal("without the permission", commit(r.logIn("shop"), id), 29)
-		r.equal("an unknown id", commit(r.logIn("shop"), [16]byte{}), 100)
-		r.equal("code and offset", []any{commit(c, id), c.committed()}, "[0 4]")
-		r.recreateUnseen()
-		r.equal("in a topic that was created again", []any{commit(c, id), c.committed()}, "[100 -1]")
 	})
 }

@@ -12,9 +12,9 @@ import (
 
 func init() {
 	apis[kmsg.OffsetFetch] = api{
-		oldest: 1, newest: 10, need: access.NeedRead,
+		oldest: 1, newest: 9, need: access.NeedRead,
 		layout: layout{str.until(7), structs(str, array(i32)).until(7),
-			structs(str, str.since(9), i32.since(9), structs(str.until(9), uuid.since(10), array(i32))).since(8), i8.since(7)},
+			structs(str, str.since(9), i32.since(9), structs(str, array(i32))).since(8), i8.since(7)},
 		handle: coordinates((*conn).offsetFetch),
 	}
 }
@@ -48,12 +48,12 @@ func (c *conn) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) km
 			seen.answered(want.Group, maxRepeatedBytes) // the check is expensive, too
 			return fetchedGroup{ErrorCode: groupAuthorizationFailed}
 		}
-		out := c.coordinator.fetchGroup(req.Version, want, seen)
+		out := c.coordinator.fetchGroup(want, seen)
 		if want.Topics == nil {
 			out.Topics = slices.DeleteFunc(out.Topics, func(t fetchedTopic) bool { return !c.who.MayRead(t.Topic) })
 		}
 		for _, t := range out.Topics {
-			if failure := c.authorizeOffsets(req.Version, &t.Topic, t.TopicID); failure != none {
+			if failure := c.code(c.authorize(t.Topic)); failure != none {
 				for i, p := range t.Partitions {
 					t.Partitions[i] = noOffset(p.Partition, failure)
 				}
@@ -114,17 +114,17 @@ func answerOffsetFetch(req *kmsg.OffsetFetchRequest, fetch func(askedGroup, *rep
 }
 
 func (c *Coordinator) fetchOffsetsLocked(req *kmsg.OffsetFetchRequest) kmsg.Response {
-	return answerOffsetFetch(req, func(want askedGroup, seen *repeats) fetchedGroup { return c.fetchGroupLocked(req.Version, want, seen) })
+	return answerOffsetFetch(req, func(want askedGroup, seen *repeats) fetchedGroup { return c.fetchGroupLocked(want, seen) })
 }
 
-func (c *Coordinator) fetchGroup(version int16, want askedGroup, seen *repeats) fetchedGroup {
+func (c *Coordinator) fetchGroup(want askedGroup, seen *repeats) fetchedGroup {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.fetchGroupLocked(version, want, seen)
+	return c.fetchGroupLocked(want, seen)
 }
 
 // fetchGroupLocked returns a group's committed offsets, or an error code without topics.
-func (c *Coordinator) fetchGroupLocked(version int16, want askedGroup, seen *repeats) fetchedGroup {
+func (c *Coordinator) fetchGroupLocked(want askedGroup, seen *repeats) fetchedGroup {
 	if _, refused := c.groupLocked(want.Group); refused != none {
 		return fetchedGroup{ErrorCode: refused}
 	}
@@ -146,28 +146,22 @@ func (c *Coordinator) fetchGroupLocked(version int16, want askedGroup, seen *rep
 		case len(all) > 0 && all[len(all)-1].Topic == t.Name:
 			all[len(all)-1].Partitions = append(all[len(all)-1].Partitions, p)
 		default:
-			all = append(all, fetchedTopic{Topic: t.Name, TopicID: topicID(t), Partitions: []fetchedOffset{p}})
+			all = append(all, fetchedTopic{Topic: t.Name, Partitions: []fetchedOffset{p}})
 		}
 	}
 	for _, t := range want.Topics {
-		all = append(all, c.pickOffsets(version, want.Group, t, committed, seen))
+		all = append(all, pickOffsets(want.Group, t, committed, seen))
 	}
 	return fetchedGroup{Topics: all}
 }
 
 // pickOffsets returns the offsets in the requested partitions of a topic, and -1 where there is none.
-func (c *Coordinator) pickOffsets(version int16, group string, want askedTopic, committed map[partitionKey]fetchedOffset, seen *repeats) fetchedTopic {
-	out, missing := fetchedTopic{Topic: want.Topic, TopicID: want.TopicID}, none
-	if version >= firstIDVersion {
-		out.Topic, missing = "", unknownTopicID
-		if t := c.topicWithID(want.TopicID); t != nil {
-			out.Topic, missing = t.Name, none
-		}
-	}
+func pickOffsets(group string, want askedTopic, committed map[partitionKey]fetchedOffset, seen *repeats) fetchedTopic {
+	out := fetchedTopic{Topic: want.Topic}
 	for _, number := range want.Partitions {
 		key := groupPartition{group, partitionKey{out.Topic, number}}
 		if p, ok := committed[key.partitionKey]; !ok {
-			out.Partitions = append(out.Partitions, noOffset(number, missing))
+			out.Partitions = append(out.Partitions, noOffset(number, none))
 		} else if seen.admit(key) {
 			out.Partitions = append(out.Partitions, p)
 			seen.answered(key, offsetBytes(p))

@@ -12,9 +12,9 @@ import (
 )
 
 func init() {
-	examples[kmsg.OffsetFetch] = example{versions: "1-10", allowed: "reader", request: func(int16) kmsg.Request {
+	examples[kmsg.OffsetFetch] = example{versions: "1-9", allowed: "reader", request: func(int16) kmsg.Request {
 		return &kmsg.OffsetFetchRequest{Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0, 1}}},
-			Groups: []askedGroup{{Group: "g", Topics: []askedTopic{{Topic: "orders", TopicID: ordersID(), Partitions: []int32{0, 1}}}}, {Group: "idle"}}}
+			Groups: []askedGroup{{Group: "g", Topics: []askedTopic{{Topic: "orders", Partitions: []int32{0, 1}}}}, {Group: "idle"}}}
 	}}
 }
 
@@ -42,8 +42,6 @@ func TestOffsetFetchAnswersEachGroupAndPartition(t *testing.T) {
 			"g:0 orders/0=1,note,0 g:0 missing:0")
 		r.equal("by name", c.offsets(9, askedGroup{Group: "g", Topics: []askedTopic{{Topic: "orders", Partitions: []int32{0, 0, 9}}, {Topic: "missing", Partitions: []int32{0}}}}),
 			"g:0 orders/0=1,note,0 orders/0=1,note,0 orders/9=-1,,0 missing/0=-1,,0")
-		r.equal("by id", c.offsets(10, askedGroup{Group: "g", Topics: []askedTopic{{TopicID: ordersID(), Partitions: []int32{0}}, {Partitions: []int32{0}}}}),
-			"g:0 /0=1,note,0 /0=-1,,100")
 		r.set(func(s *nodeState) { s.leader = 2 })
 		r.equal("on another node", c.offsets(8, askedGroup{Group: "g"}, askedGroup{Group: "idle"}), "g:16 idle:16")
 	})
@@ -53,8 +51,8 @@ func TestOffsetFetchChecksEachGroupAndTopic(t *testing.T) {
 	serve(t, func(r *rig) {
 		r.furnish()
 		r.allow(testRules)
-		orders := []askedTopic{{TopicID: ordersID(), Partitions: []int32{0}}}
-		r.equal("offsets", r.logIn("shop").offsets(10, askedGroup{Group: "g", Topics: orders}, askedGroup{Group: "new", Topics: orders}), "g:30 new:0 /0=-1,,29")
+		orders := []askedTopic{{Topic: "orders", Partitions: []int32{0}}}
+		r.equal("offsets", r.logIn("shop").offsets(9, askedGroup{Group: "g", Topics: orders}, askedGroup{Group: "new", Topics: orders}), "g:30 new:0 orders/0=-1,,29")
 	})
 }
 

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -201,17 +200,6 @@ func (c *Coordinator) namedGroupLocked(name string) (*group, code) {
 		return nil, invalidGroupID
 	}
 	return c.groupLocked(name)
-}
-
-// firstIDVersion is the version from which OffsetCommit and OffsetFetch name topics by their ids.
-const firstIDVersion = 10
-
-// topicWithID returns the topic that has a Kafka id, or nil. It needs no lock.
-func (c *Coordinator) topicWithID(id [16]byte) *topics.Topic {
-	if t, ok := c.o.Backend.TopicByUID(binary.BigEndian.Uint64(id[8:])); ok && topicID(t) == id {
-		return t
-	}
-	return nil
 }
 
 // changeCode returns the code that a client gets for the outcome of a change to a group.
