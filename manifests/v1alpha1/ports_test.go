@@ -24,7 +24,7 @@ func TestInternalKafkaPortsAreChecked(t *testing.T) {
 func TestNewNodesGetAnInternalKafkaPort(t *testing.T) {
 	t.Parallel()
 	c := internalPorts(9501, 9502, 9503)
-	if err := c.Scale(Scale{Replicas: 4}, func(_ string, port int) bool { return port != 9504 }); err != nil {
+	if _, err := c.Scale(Scale{Replicas: 4}, func(_ string, port int) bool { return port != 9504 }); err != nil {
 		t.Fatal(err)
 	}
 	if got := c.Spec.Nodes[3].Ports().All(); !slices.Equal(got, []int{9105, 9205, 9305, 9405, 9505}) {
