@@ -17,10 +17,11 @@ var firstSeed = map[string]uint64{
 	planted.AgeByTimestamps:       9,
 	planted.ChainWithoutMessages:  27,
 	planted.ClosedUnsynchronised:  20,
+	planted.EpochsIgnored:         2,
 	planted.ErasedAccepted:        4,
 	planted.ForgedStart:           9,
 	planted.ForgedTerm:            5,
-	planted.ForgottenKnown:        3,
+	planted.ForgottenKnown:        7,
 	planted.FreedBeforeCheckpoint: 2,
 	planted.GroupTermIgnored:      3,
 	planted.LevelIgnored:          5,
@@ -35,7 +36,7 @@ var firstSeed = map[string]uint64{
 	planted.TimeByStamps:          2,
 	planted.TruncateOnCRC:         4,
 	planted.UncheckedStamps:       4,
-	planted.WrongFounders:         3,
+	planted.WrongFounders:         15,
 }
 
 // symptom maps a bug to a text in the failure of the check that is meant for it. Other failures do
