@@ -157,21 +157,18 @@ func (m *moves) changed(before *topics.Layout) {
 // be turned off. The group must then have the target's voters, and a majority of them must know
 // that even after a power failure.
 func (m *moves) moved(g raftnode.GroupID) {
-	confs := m.confs[g]
-	// A node that has entered since the catalogue settled is its learner already.
-	for g == raftnode.Catalogue && len(confs) > 1 && onlyAddsLearners(confs[len(confs)-2], confs[len(confs)-1]) {
-		confs = confs[:len(confs)-1]
+	want, confs := m.layout.Target.Voters, m.confs[g]
+	first := len(confs) // from this configuration on, only the learners have changed
+	for first > 0 && slices.Equal(confs[first-1].Voters, want) && len(confs[first-1].VotersOutgoing) == 0 {
+		first--
 	}
-	want, c := m.layout.Target.Voters, confs[len(confs)-1]
-	if !slices.Equal(c.Voters, want) || len(c.VotersOutgoing)+len(c.Learners) > 0 {
-		m.w.checks.fail("group %s has moved to %v according to the catalogue, but its configuration is %v", g, want, c.ConfState)
-	} else if !m.majority(want, func(r *record) bool { return r.commits[g] >= c.index }) {
+	// After the catalogue has settled, it may get and lose learners: the nodes that enter while shards move.
+	last := confs[len(confs)-1]
+	if !slices.ContainsFunc(confs[first:], func(c conf) bool { return len(c.Learners) == 0 }) || g != raftnode.Catalogue && len(last.Learners) > 0 {
+		m.w.checks.fail("group %s has moved to %v according to the catalogue, but its configuration is %v", g, want, last.ConfState)
+	} else if !m.majority(want, func(r *record) bool { return r.commits[g] >= confs[first].index }) {
 		m.w.checks.fail("group %s has moved to %v according to the catalogue, but after a power failure most of them would need the previous voters", g, want)
 	}
-}
-
-func onlyAddsLearners(before, after conf) bool {
-	return len(before.VotersOutgoing) == 0 && slices.Equal(before.Voters, after.Voters) && len(after.Learners) > len(before.Learners)
 }
 
 // majority reports whether has returns true for more than half of the voters.
