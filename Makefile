@@ -17,6 +17,7 @@ LOAD    ?= 10m
 MB      ?= 10000
 REBUILDS ?= 6
 PROGRAM ?=
+TESTS   ?=
 FUZZTIME ?= 10s
 PKG     ?= ./...
 # Go would reuse old results of the end-to-end tests, because it cannot see that they build wiberctl.
@@ -62,6 +63,10 @@ run: build ## build, then run a cluster of three nodes in the foreground (Ctrl-C
 .PHONY: test
 test: ## all tests; lists the slowest and the skipped ones, and installs nothing
 	@$(GO) test -json -timeout 30m $(JOBS) $(TESTFLAGS) $(patsubst ./...,$(SLOWEST) ./...,$(PKG)) | $(REPORT) $(REPORTFLAGS)
+
+.PHONY: test-java
+test-java: ## Kafka's Java client, its tools and Spring Kafka, with Maven and JDK 17 or later; or only TESTS=ToolsTest#topics
+	WIBER_JAVA_TESTS='$(TESTS)' $(GO) test -tags long -count=1 -v -timeout 30m -run '^TestJava$$' ./cmd/e2e
 
 .PHONY: race
 # By default, each process sleeps for a second before it exits, and the scripts start hundreds.
