@@ -13,7 +13,10 @@ import (
 // of voters. Because the entry is applied, synced is at least a majority.
 func (g *Replica) syncedAt(index uint64) (synced, replicas int) {
 	status := g.Status()
-	n, have := len(status.Voters), 1
+	n, have := len(status.Voters), 0
+	if slices.Contains(status.Voters, g.o.ID) {
+		have++
+	}
 	for _, p := range status.Peers {
 		if p.Match >= index && slices.Contains(status.Voters, p.ID) {
 			have++

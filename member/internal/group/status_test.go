@@ -1,6 +1,7 @@
 package group
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -72,5 +73,16 @@ func TestReceiptsCountOnlyVoters(t *testing.T) {
 	}})
 	if synced, replicas := n.Catalogue().syncedAt(7); synced != 3 || replicas != 3 {
 		t.Errorf("synced on %d of %d replicas, want 3 of 3", synced, replicas)
+	}
+}
+
+// A node that has just been removed may still answer a repeated request.
+func TestReceiptCountsOnlyVoters(t *testing.T) {
+	n := newNode(t)
+	status := slices.Clone(n.Status())
+	status[1].Voters, status[1].Peers = []uint64{8, 9}, []raftnode.PeerStatus{{ID: 8, Match: 5}, {ID: 9, Match: 5}}
+	n.SetStatus(status)
+	if synced, replicas := n.Get(status[1].Group).syncedAt(5); synced != 2 || replicas != 2 {
+		t.Errorf("the entry is on %d of %d replicas", synced, replicas)
 	}
 }
