@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/nodefile"
 )
 
@@ -105,7 +106,7 @@ func TestReleasedClusterIsUpgradedAndScaled(t *testing.T) {
 	if out, stderr, err := c.try("scale", "--replicas", "4"); err == nil || !strings.Contains(stderr, "wiberctl rollout finish") {
 		t.Fatalf("scale before rollout finish: %v\n%s%s", err, out, stderr)
 	}
-	c.awaitFinish("feature level raised from 1 to 4")
+	c.awaitFinish(fmt.Sprint("feature level raised from 1 to ", topics.HighestLevel()))
 
 	for _, nodes := range [][]string{{"n1", "n2", "n3", "n4"}, {"n2", "n3", "n4"}} {
 		c.names = nodes
