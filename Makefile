@@ -30,7 +30,7 @@ test race check: export GOFLAGS := $(TRIMMED)
 test check: export CGO_ENABLED ?= 0
 # go test starts packages in the order given, one for each processor. The slowest come first. Most
 # tests wait more than they compute, so a small machine runs as many at a time as one with 4 processors.
-SLOWEST := ./member/sim ./cmd/e2e ./cmd/e2e/page ./cmd/cli ./member ./controller ./topics/server
+SLOWEST := ./member/sim ./cmd/e2e ./cmd/e2e/internal/page ./cmd/cli ./member ./controller ./topics/server
 JOBS := $(if $(filter 1 2 3,$(shell getconf _NPROCESSORS_ONLN)),-p 4 -parallel 4)
 # The tests of cmd/e2e and cmd/internal/promises start real processes and are slow under the race
 # detector, which cannot look into those processes anyway. The same holds for most scripts of

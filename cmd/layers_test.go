@@ -35,7 +35,7 @@ var layers = [][]string{
 
 // testsOnly lists the packages that are not in the table "layers". They contain only tests, which
 // may import every package of this module.
-var testsOnly = []string{"cmd", "cmd/e2e", "cmd/e2e/page", "cmd/e2e/internal/browser", "cmd/e2e/internal/patience", "cmd/internal/promises"}
+var testsOnly = []string{"cmd", "cmd/e2e", "cmd/e2e/internal/page", "cmd/e2e/internal/browser", "cmd/e2e/internal/patience", "cmd/internal/promises"}
 
 // harness is the folder with the code that the end-to-end tests share. All its files count as tests.
 const harness = "cmd/e2e/internal"

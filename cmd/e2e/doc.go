@@ -7,6 +7,6 @@
 //	make e2e RUNS=20
 //
 // Deterministic cluster tests are in member/sim, tests of single commands in cmd/cli, and tests of
-// the web page that need no cluster in cmd/e2e/page. Start reading at TestEndToEnd, then at
+// the web page that need no cluster in cmd/e2e/internal/page. Start reading at TestEndToEnd, then at
 // history.check.
 package e2e
