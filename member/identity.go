@@ -96,20 +96,6 @@ func (m *Membership) byName(name string) (NodeIdentity, bool) {
 	return NodeIdentity{}, false
 }
 
-// number returns the node's number, which does not change when its folder is replaced.
-func (n NodeIdentity) number() uint64 { return raftnode.NodeOf(n.RaftID) }
-
-// nodeName returns the name of a node, or "" if the node is unknown. id is either the node's number
-// or a raft id.
-func (m *Membership) nodeName(id uint64) string {
-	for _, n := range m.Nodes {
-		if n.number() == raftnode.NodeOf(id) {
-			return n.Name
-		}
-	}
-	return ""
-}
-
 // Identity is what a node stores about itself in its folder (docs/internals/formats/identity.md).
 type Identity struct {
 	Node   string      `json:"node"`
