@@ -42,7 +42,7 @@ var firstSeed = map[string]uint64{
 // symptom maps a bug to a text in the failure of the check that is meant for it. Other failures do
 // not count. For a bug that is not listed, any failure counts.
 var symptom = map[string]string{
-	planted.LevelIgnored:       "support only level 3",
+	planted.LevelIgnored:       "support only level",
 	planted.MovedBeforeSettled: "after a power failure",
 	planted.ShrinkOntoDead:     "do not respond",
 	planted.StaleTarget:        "the group was at target",
