@@ -16,7 +16,7 @@ export function Ports({ node: { spec, status } }) {
   const entry = (name, now, wanted) => html`<div><dt>${name}</dt><dd><code>${now}</code>${wanted && wanted !== now && html` <span class="tone-busy">${wanted} after a restart</span>`}</dd></div>`;
   return html`<dl class="ports">
     ${entry('host', spec.host)}
-    ${kinds.filter(([, key]) => spec[key]).map(([name, key]) => entry(`${name} port`, status?.ports?.[key] ?? spec[key], spec[key]))}
+    ${kinds.filter(([, key]) => spec[key]).map(([name, key]) => entry(`${name} port`, status?.ports?.[key] ?? spec[key] ?? 0, spec[key]))}
     ${spec.kafkaAdvertise && entry('advertised to Kafka clients', spec.kafkaAdvertise)}
   </dl>`;
 }
