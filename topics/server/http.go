@@ -17,6 +17,7 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
+	"github.com/wiber/wiber/topics/internal/kafkaconfig"
 	"github.com/wiber/wiber/topics/nodestatus"
 	"github.com/wiber/wiber/topics/web"
 	"github.com/wiber/wiber/topics/wire"
@@ -281,6 +282,9 @@ func decodeTopic(name string, body []byte) (*v1alpha1.Topic, error) {
 	object := decoded.(*v1alpha1.Topic)
 	if object.Name != name {
 		return nil, wire.Errorf(wire.Syntax, "metadata.name: is %q, but the path has %q", object.Name, name)
+	}
+	if err := kafkaconfig.CheckAnnotations(object); err != nil {
+		return nil, wire.Errorf(wire.Syntax, "%v", err)
 	}
 	return object, nil
 }

@@ -36,6 +36,11 @@ func serve(t *testing.T, s *Server) string {
 	return web.URL
 }
 
+// withSetting returns the topic k with an annotation for one of Kafka's settings.
+func withSetting(name, value string) string {
+	return `{"apiVersion":"wiber.dev/v1alpha1","kind":"Topic","metadata":{"name":"k","annotations":{"kafka.wiber.dev/` + name + `":"` + value + `"}},"spec":{}}`
+}
+
 func TestHTTP(t *testing.T) {
 	fake := backendtest.New()
 	srv, err := New(Options{Backend: fake, Clock: fakeClock(), Guard: access.New(access.Options{Hosts: []string{"wiber.example"}})})
@@ -60,6 +65,9 @@ func TestHTTP(t *testing.T) {
 		{"no topics", "GET /topics", "", "", 200, `[]`},
 		{"no topic objects", "GET /v1/topics", "", "", 200, `"kind":"TopicList","metadata":{"resourceVersion":"0"},"items":[]}`},
 		{"a topic from a bare spec", "PUT /v1/topics/a", "", `{"maxMessageBytes":10}`, 201, `"name":"a","namespace":"demo","uid":"1","generation":1`},
+		{"an invalid setting of Kafka", "PUT /v1/topics/k", "", withSetting("segment.ms", "1h"), 400, `kafka.wiber.dev/segment.ms: invalid value 1h`},
+		{"an unsupported one", "PUT /v1/topics/k", "", withSetting("cleanup.policy", "compact"), 400, `cleanup.policy=compact is not supported`},
+		{"an unknown one", "PUT /v1/topics/k", "", withSetting("segment", "1"), 400, `unknown topic config name: segment`},
 		{"the same again", "PUT /v1/topics/a", "", `{"maxMessageBytes":10,"partitions":1}`, 200, `"generation":1`},
 		{"a change", "PUT /v1/topics/a", "", `{"partitions":3}`, 200, `"generation":2`},
 		{"a change that is not possible", "PUT /v1/topics/a", "", `{"partitions":2}`, 409, `{"error":{"code":"CONFLICT","message":"spec.partitions: 2 is less than 3: partitions can only grow"}}`},

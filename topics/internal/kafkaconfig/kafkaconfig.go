@@ -8,6 +8,7 @@ package kafkaconfig
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -99,8 +100,8 @@ func (s *Setting) Default(c Cluster) (value string, configured bool) {
 // emptyList stands for an empty value in an annotation, where "" would remove the setting.
 const emptyList = "[]"
 
-// Own returns the value that is set on the topic itself. Users can write annotations, so it ignores
-// one whose value Set would refuse.
+// Own returns the value that is set on the topic itself. It ignores an annotation whose value Set
+// would refuse, for example after the cluster has shrunk.
 func (s *Setting) Own(t *v1alpha1.Topic, c Cluster) (value string, ok bool) {
 	if value, ok = t.Annotations[s.annotation()]; ok {
 		if value == emptyList {
@@ -143,6 +144,29 @@ func (s *Setting) Set(t *v1alpha1.Topic, value string, c Cluster) error {
 		t.Annotations = map[string]string{}
 	}
 	t.Annotations[s.annotation()] = value
+	return nil
+}
+
+// CheckAnnotations returns an error if a topic has an annotation that no Kafka client could have set.
+// The number of nodes does not count, so that a topic can be restored in a smaller cluster.
+func CheckAnnotations(t *v1alpha1.Topic) error {
+	for _, key := range slices.Sorted(maps.Keys(t.Annotations)) {
+		name, ok := strings.CutPrefix(key, v1alpha1.AnnotationKafkaPrefix)
+		value := t.Annotations[key]
+		if !ok || value == "" {
+			continue
+		}
+		if value == emptyList {
+			value = ""
+		}
+		s, err := Find(name)
+		if err == nil {
+			_, err = s.check(value, Cluster{Nodes: math.MaxInt32})
+		}
+		if err != nil {
+			return fmt.Errorf("metadata.annotations: %s: %w", key, err)
+		}
+	}
 	return nil
 }
 
