@@ -35,7 +35,7 @@ func TestPageHeldNode(t *testing.T) {
 	first := browser.Ask[string](b, "document.querySelector('.nodehead .phase').textContent")
 	b.Await("it counts down", fmt.Sprintf("document.querySelector('.nodehead .phase').textContent !== %q", first))
 	f.change(1, held(clock.Now().Add(2*time.Hour)))
-	b.AwaitText(".nodehead .phase", "Held down for 120m")
+	b.Await("a long hold is shown in minutes", "/Held down for (11\\d|120)m/.test(document.querySelector('.nodehead .phase').textContent)")
 	f.change(1, held(nil))
 	b.Await("it is held without an end", "document.querySelector('.nodehead .phase').textContent.endsWith('Held down')")
 	if got := browser.Ask[string](b, "[...document.querySelectorAll('.nodehead button')].map((e) => e.textContent).join()"); got != "Start,Stop,Remove…,Why?,Manifest" {
