@@ -205,7 +205,7 @@ func TestIDsStayKnownWhenATopicGetsMorePartitions(t *testing.T) {
 			if i%2 == 0 && round == 0 {
 				numbered = fmt.Sprintf(" p=w seq=%d epoch=0", i/2+1)
 			}
-			v.say("PUBN orders 1 id=%d%s\nx", i, numbered)
+			v.say("PUBN orders 1 id=%d%s timeout=1m\nx", i, numbered)
 		}
 		for i := range published {
 			got := v.line()
