@@ -186,12 +186,13 @@ func TestScalingNeedsTheLevel(t *testing.T) {
 		w.running(nil)
 		_, err := w.PutCluster(w.demo(numbered("1234")), false)
 		refused(t, err, v1alpha1.ReasonInvalid, `an earlier version runs on n1, n2, n3; run "wiberctl rollout restart"`)
-		w.nodes.catalogue = newFakeCatalogue(w.demo(nil))
-		w.nodes.catalogue.level = 3
+		catalogue := newFakeCatalogue(w.demo(nil))
+		catalogue.level = 3
+		w.nodes.set(func() { w.nodes.catalogue = catalogue })
 		w.pass(everyProbe)
 		_, err = w.PutCluster(w.demo(numbered("1234")), false)
 		refused(t, err, v1alpha1.ReasonInvalid, `cannot change at feature level 3; it needs level 4: run "wiberctl rollout finish"`)
-		w.nodes.catalogue.set(func() { w.nodes.catalogue.level = 4 })
+		catalogue.set(func() { catalogue.level = 4 })
 		w.apply(numbered("1234")) // before the next probe
 	})
 }
