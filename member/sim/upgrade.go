@@ -78,9 +78,19 @@ func (u *upgrade) finish() {
 	n.wake()
 }
 
+// lagging returns how many of the cluster's nodes have the old program. Removed ones do not count.
+func (u *upgrade) lagging() (nodes int) {
+	for name := range u.old {
+		if u.w.byName(name).state() != topics.NodeRemoved {
+			nodes++
+		}
+	}
+	return nodes
+}
+
 // appended checks that no entry is written that a node's program could not apply.
 func (u *upgrade) appended(n *node, recs []wal.Record) {
-	if len(u.old) == 0 {
+	if u.lagging() == 0 {
 		return
 	}
 	for _, r := range recs {
@@ -93,7 +103,7 @@ func (u *upgrade) appended(n *node, recs []wal.Record) {
 				level = max(level, it.Command.Kind.Level())
 			}
 			if level > u.from {
-				u.w.checks.fail("%s writes an entry of level %d while %d nodes support only level %d", n.name, level, len(u.old), u.from)
+				u.w.checks.fail("%s writes an entry of level %d while %d nodes support only level %d", n.name, level, u.lagging(), u.from)
 			}
 		}
 	}
@@ -112,7 +122,7 @@ func (u *upgrade) applied(n *node, a raftnode.Apply) {
 		return // the power has failed
 	}
 	_, version, err := nodefile.DecodeVersion(b)
-	if err == nil && (version < level.Formats().NodeFile || version > u.from.Formats().NodeFile && len(u.old) > 0) {
-		u.w.checks.fail("%s has a node.json of version %d after an entry of level %d, and %d nodes support only level %d", n.name, version, level, len(u.old), u.from)
+	if err == nil && (version < level.Formats().NodeFile || version > u.from.Formats().NodeFile && u.lagging() > 0) {
+		u.w.checks.fail("%s has a node.json of version %d after an entry of level %d, and %d nodes support only level %d", n.name, version, level, u.lagging(), u.from)
 	}
 }
