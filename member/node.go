@@ -18,13 +18,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/config/dataroot"
 	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member/gossip"
 	"github.com/wiber/wiber/member/internal/catalogue"
+	"github.com/wiber/wiber/member/internal/embedded"
 	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/member/internal/recovery"
 	"github.com/wiber/wiber/member/internal/watchdog"
@@ -75,7 +75,8 @@ type Options struct {
 	Logger  *slog.Logger
 	Version string
 
-	process *process // set by Run
+	process  *process       // set by Run
+	embedded *embedded.Node // set by Run; nil unless package wibertest runs the node
 
 	cutGossip   *atomic.Bool  // for tests: drops all of the node's gossip while true
 	sampleEvery time.Duration // for tests: overrides the constant sampleEvery if not 0
@@ -163,7 +164,7 @@ type node struct {
 //
 // Run returns nil when the node has been removed from its cluster.
 func Run(ctx context.Context, o Options) error {
-	o.process = newProcess(o)
+	o.process, o.embedded = newProcess(o), embedded.From(ctx)
 	for {
 		again, err := runOnce(ctx, o)
 		if err == nil && o.process.restart.Load() && ctx.Err() == nil {
@@ -223,10 +224,14 @@ func runOnce(ctx context.Context, o Options) (again bool, err error) {
 
 // newGuard returns the access guard for the node's HTTP server.
 func newGuard(o Options) *access.Guard {
-	return access.New(access.Options{
+	guard := access.Options{
 		Hosts: o.hosts(), Origins: o.AllowedOrigins, List: o.Access, Logger: loglimit.New(o.Logger.With("node", o.Node)),
 		Passwords: o.Key.Password, SecondPasswords: o.Key.SecondPassword,
-	})
+	}
+	if o.embedded != nil {
+		guard.IsLocal = embedded.IsLocal
+	}
+	return access.New(guard)
 }
 
 // open locks and reads the node's folder.
@@ -268,7 +273,11 @@ func open(o Options) (n *node, release func(), err error) {
 		exit: newExit(o), resolver: newResolver(o.Clock),
 	}
 	n.start = n.wall()
-	fsys := n.watchdog.FS(vfs.Under(root))
+	var fsys vfs.FS = vfs.Under(root)
+	if o.embedded != nil {
+		fsys = o.embedded.FS(fsys)
+	}
+	fsys = n.watchdog.FS(fsys)
 	if err := fsys.SyncDir(root.Name()); err != nil {
 		return nil, nil, fmt.Errorf("data root: %w", err)
 	}
@@ -338,7 +347,13 @@ func nodeIDs(c *v1alpha1.Cluster, withStopped bool) []string {
 func (n *node) run(ctx context.Context) (err error) {
 	hard, cut := context.WithCancelCause(context.WithoutCancel(ctx)) // canceling hard stops everything without draining
 	defer cut(nil)
-	defer context.AfterFunc(ctx, func() { n.requestExit("the process was asked to exit", n.o.forceExit) })()
+	defer context.AfterFunc(ctx, func() {
+		if n.o.embedded != nil {
+			cut(embedded.ErrKilled)
+		} else {
+			n.requestExit("the process was asked to exit", n.o.forceExit)
+		}
+	})()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cut(nil)
@@ -357,7 +372,7 @@ func (n *node) run(ctx context.Context) (err error) {
 	start(func() error { return peers.serve(hard) })
 	n.packets = newPacketPort(n.ports.packets, n.clock, limited.Warn, gossip.FirstByte, timesvc.ProbeByte)
 	wg.Go(func() { n.packets.serve(hard) })
-	openFiles := config.OpenFiles()
+	openFiles := openFilesLimit()
 	most := n.limits().clients
 	clients, webs, kafkas := places(openFiles, most)
 	if clients < most {
@@ -466,6 +481,9 @@ func (n *node) run(ctx context.Context) (err error) {
 	})
 	addr := n.ports.client.Addr().String()
 	n.log.Info("node is running", "cluster", n.o.Cluster.Name, "addr", addr, "kafka", n.ports.kafka.Addr().String(), "incarnation", n.identity().Start.Count())
+	if n.o.embedded != nil {
+		n.o.embedded.Serving(nodeBackend{e, n})
+	}
 
 	select {
 	case <-hard.Done():

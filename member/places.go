@@ -1,5 +1,7 @@
 package member
 
+import "syscall"
+
 const (
 	// ownFiles is the number of file descriptors reserved for the log, state files, peers, and
 	// connections from the user that runs the node. Without this reserve, the node could fail to
@@ -21,4 +23,15 @@ func places(openFiles, most int) (clients, web, kafka int) {
 	web = min(webPlaces, rest/3)
 	kafka = min(kafkaPlaces, rest/6)
 	return min(most, rest-web-kafka), web, kafka
+}
+
+// openFilesLimit is config.OpenFiles. Importing that package would link the libraries for flags and
+// settings files into every test that uses package wibertest.
+func openFilesLimit() int {
+	const unknown, enough = 1024, 1 << 20
+	var limit syscall.Rlimit
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
+		return unknown
+	}
+	return int(min(limit.Cur, enough))
 }

@@ -58,7 +58,11 @@ func (n *node) listen(ctx context.Context) error {
 	}
 	limited := loglimit.New(n.log)
 	forClients := func(addr string, port int) (net.Listener, error) {
-		return newListener(access.ListenAndInspect(ctx, addr, config, warnOfWrongPort(limited, n.self, port)))
+		ln, err := access.ListenAndInspect(ctx, addr, config, warnOfWrongPort(limited, n.self, port))
+		if err == nil && n.o.embedded != nil {
+			ln = n.o.embedded.Listener(ln)
+		}
+		return newListener(ln, err)
 	}
 	p := &n.ports
 	for _, l := range []struct {
