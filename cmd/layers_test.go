@@ -30,7 +30,7 @@ var layers = [][]string{
 	{"topics", "topics/store", "topics/internal/kafkaconfig"},
 	{"topics/backend", "topics/backend/backendtest", "topics/kafka", "topics/server"},
 	{"member/internal/embedded", "member/internal/layout", "member/internal/storage", "member/internal/group", "member/internal/catalogue", "member/internal/move", "member/internal/recovery", "member", "|", "controller/apiserver", "controller/internal/revision", "controller/internal/recorder", "controller/internal/nodeapi", "controller/internal/datadir", "controller/internal/share", "controller/internal/roster", "controller/internal/supervise", "controller/internal/explain", "controller/internal/statefulset", "controller"},
-	{"member/sim", "|", "cmd/internal/migrate", "cmd/internal/apiclient", "cmd/internal/patch", "cmd/internal/fielddoc", "cmd/cli", "cmd/wiberctl"},
+	{"member/sim", "|", "cmd/internal/migrate", "cmd/internal/apiclient", "cmd/internal/patch", "cmd/internal/fielddoc", "cmd/internal/verify/history", "cmd/internal/verify/report", "cmd/internal/verify/kafkaload", "cmd/cli", "cmd/wiberctl"},
 }
 
 // testsOnly lists the packages that are not in the table "layers". They contain only tests, which
@@ -71,13 +71,13 @@ var doors = map[string][]string{
 	"go.etcd.io/raft":                         {"raftnode/…", "member/sim"}, // the simulation checks raft's entries
 	"google.golang.org/protobuf":              {"raftnode/…", "member/sim"}, // raft's messages are protocol buffers
 	"go.etcd.io/bbolt":                        {"controller/store/…", "cmd/internal/migrate"},
-	"github.com/twmb/franz-go/pkg/kmsg":       {"topics/kafka", "topics/bench", "member/sim", "cmd/cli"},
+	"github.com/twmb/franz-go/pkg/kmsg":       {"topics/kafka", "cmd/internal/verify/…", "topics/bench", "member/sim", "cmd/cli"},
 	"github.com/xdg-go/scram":                 {"topics/kafka"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"topics/bench"},
 	"github.com/klauspost/compress":           {"topics/batch"},
 	"github.com/pierrec/lz4":                  {"topics/batch"},
-	"github.com/twmb/franz-go/pkg/kgo":        {"cmd/cli"},
-	"github.com/twmb/franz-go/pkg/kerr":       {"cmd/cli"},
+	"github.com/twmb/franz-go/pkg/kgo":        {"cmd/internal/verify/…", "cmd/cli"},
+	"github.com/twmb/franz-go/pkg/kerr":       {"cmd/internal/verify/…", "cmd/cli"},
 	"github.com/evanphx/json-patch":           {"cmd/internal/patch"},
 	"github.com/google/btree":                 {"topics"},
 	"github.com/gorilla/websocket":            {"topics/web", "topics/gateway", "topics/server", "controller/apiserver", "cmd/e2e"},
@@ -135,7 +135,7 @@ var starters = map[string][]string{
 }
 
 // pure lists the packages that must not start goroutines.
-var pure = []string{"raftnode", "topics", "topics/batch", "topics/wire", "controller/plan", "manifests/v1alpha1"}
+var pure = []string{"cmd/internal/verify/history", "raftnode", "topics", "topics/batch", "topics/wire", "controller/plan", "manifests/v1alpha1"}
 
 // topLevel lists the folders that are allowed at the root of the repository. Folders that are in
 // .gitignore or whose names begin with a dot are not listed.
