@@ -167,11 +167,13 @@ func (d *decoder) object(root *yaml.Node, kind, prefix string) {
 		object = v1alpha1.NewCluster()
 	case v1alpha1.KindTopic:
 		object = v1alpha1.NewTopic()
+	case v1alpha1.KindFault:
+		object = v1alpha1.NewFault()
 	case v1alpha1.KindNode:
 		d.errorf(lineOf(root, "kind"), prefix+"kind", "Node objects are created by the controller; add the node to spec.nodes of its Cluster")
 		return
 	default:
-		d.errorf(lineOf(root, "kind"), prefix+"kind", "is %q; use %s or %s", kind, v1alpha1.KindCluster, v1alpha1.KindTopic)
+		d.errorf(lineOf(root, "kind"), prefix+"kind", "is %q; use %s, %s or %s", kind, v1alpha1.KindCluster, v1alpha1.KindTopic, v1alpha1.KindFault)
 		return
 	}
 	defer func() { d.warning = "" }()
@@ -183,8 +185,11 @@ func (d *decoder) object(root *yaml.Node, kind, prefix string) {
 	}
 	v.FieldByName("Status").SetZero()
 	var open unplaced
-	if c, ok := object.(*v1alpha1.Cluster); ok {
-		open = d.complete(c, prefix+"spec.")
+	switch o := object.(type) {
+	case *v1alpha1.Cluster:
+		open = d.complete(o, prefix+"spec.")
+	case *v1alpha1.Fault:
+		o.Default()
 	}
 	d.finish(root, Document{Object: object, unplaced: open}, object.Validate(), prefix)
 }

@@ -40,7 +40,7 @@ func TestDeprecatedFieldsAcceptOnlyTheirDefaults(t *testing.T) {
 		"replicas: 1, hotLog: 1073741824, memory: 536870912":              "",
 		"replicas: 1, memory: 512":                                        "needs a unit",
 		"replicas: 1, hotLog: 2GiB":                                       "spec.hotLog: is 2GiB, which is not supported",
-		"replicas: 1, hotLogs: 1GiB":                                      "known fields: access, autoCreatePartitions, autoCreateTopics, backoff, dataRoot, dedupIds, electionTimeout, initialRebalanceDelay, livenessTimeout, memory,",
+		"replicas: 1, hotLogs: 1GiB":                                      "known fields: access, allowFaults, autoCreatePartitions, autoCreateTopics, backoff, dataRoot, dedupIds, electionTimeout, initialRebalanceDelay, livenessTimeout, memory,",
 		"replicas: 1, faultInjection: true":                               "spec.faultInjection: is true, which is not supported",
 		"replicas: 1, retention: {age: 7d, bytes: 0, messages: 0}":        "spec.retention.bytes: is 0",
 		"nodes: [{id: a, host: localhost, port: 80, decommission: true}]": "spec.nodes[0].decommission: is true, which is not supported",

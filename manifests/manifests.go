@@ -1,5 +1,5 @@
-// Package manifests reads and writes the documents in which users declare clusters and
-// topics.
+// Package manifests reads and writes the documents in which users declare clusters, topics
+// and faults.
 //
 // Decoding is strict. An unknown, misspelt or repeated field, a wrong type or an invalid
 // value is an error with file, line and field:
@@ -63,7 +63,7 @@ var ErrEmptyList = errors.New("empty list")
 
 // Document is a declared object, validated and with its defaults set.
 type Document struct {
-	// Object is a *v1alpha1.Cluster or a *v1alpha1.Topic.
+	// Object is a *v1alpha1.Cluster, a *v1alpha1.Topic or a *v1alpha1.Fault.
 	Object v1alpha1.Object
 	// File and Line locate the start of the document. File is the path as given, or "stdin".
 	File string

@@ -114,7 +114,7 @@ func TestStrict(t *testing.T) {
 	}{
 		{"a port that is not a number", strings.Replace(demo, "9102", "91o2", 1), []string{`cluster.yaml:7: spec.nodes[1].port: is the string "91o2"; use a whole decimal number`}},
 		{"a misspelt field", strings.Replace(demo, "port: 9102", "prot: 9102", 1), []string{`cluster.yaml:7: spec.nodes[1].prot: unknown field; did you mean port?`}},
-		{"an unknown field", demo + "  zzzzzzzzzz: 1\n", []string{"cluster.yaml:9: spec.zzzzzzzzzz: unknown field; known fields: access, autoCreatePartitions, autoCreateTopics, backoff,"}},
+		{"an unknown field", demo + "  zzzzzzzzzz: 1\n", []string{"cluster.yaml:9: spec.zzzzzzzzzz: unknown field; known fields: access, allowFaults, autoCreatePartitions, autoCreateTopics, backoff,"}},
 		{"a field in another case", demo + "  Shards: 1\n", []string{"cluster.yaml:9: spec.Shards: unknown field; did you mean shards?"}},
 		{"an unknown top-level field", demo + "sepc: {}\n", []string{"cluster.yaml:9: sepc: unknown field; did you mean spec?"}},
 		{"a field twice", demo + "  shards: 4\n  shards: 5\n", []string{"cluster.yaml:10: spec.shards: is already set in line 9"}},
@@ -132,8 +132,8 @@ func TestStrict(t *testing.T) {
 		{"an object instead of a list", "apiVersion: wiber.dev/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\nspec:\n  nodes: {}\n", []string{"cluster.yaml:5: spec.nodes: is an object, not a list"}},
 		{"a field without a value", demo + "  shards:\n", []string{"cluster.yaml:9: spec.shards: is without a value; use a whole decimal number"}},
 		{"fewer copies than nodes", "replicas: 5\nreplicationFactor: 3\n", []string{"cluster.yaml:2: replicationFactor: is 3, but a value below the number of nodes, 5, is not supported yet"}},
-		{"no kind", "apiVersion: wiber.dev/v1alpha1\nmetadata: {name: x}\n", []string{`cluster.yaml:1: kind: is ""; use Cluster or Topic`}},
-		{"an unsupported kind", "apiVersion: wiber.dev/v1alpha1\nkind: Fault\n", []string{`cluster.yaml:2: kind: is "Fault"; use Cluster or Topic`}},
+		{"no kind", "apiVersion: wiber.dev/v1alpha1\nmetadata: {name: x}\n", []string{`cluster.yaml:1: kind: is ""; use Cluster, Topic or Fault`}},
+		{"an unsupported kind", "apiVersion: wiber.dev/v1alpha1\nkind: Pod\n", []string{`cluster.yaml:2: kind: is "Pod"; use Cluster, Topic or Fault`}},
 		{"a node", "apiVersion: wiber.dev/v1alpha1\nkind: Node\n", []string{"cluster.yaml:2: kind: Node objects are created by the controller"}},
 		{"a kind that is a list", "apiVersion: wiber.dev/v1alpha1\nkind: [Cluster]\n", []string{"cluster.yaml:2: kind: is a list, not a string"}},
 		{"another version", strings.Replace(demo, "v1alpha1", "v1", 1), []string{`cluster.yaml:1: apiVersion: is "wiber.dev/v1"; use wiber.dev/v1alpha1`}},
@@ -302,7 +302,7 @@ items:
 	_, err = DecodeBytes("x.yaml", []byte(strings.Replace(list, `, uid: "7"`, "", 1)))
 	expect(t, err, []string{"x.yaml:5: items[1].kind: Node objects are created by the controller"})
 	_, err = DecodeBytes("x.yaml", []byte(strings.Replace(list, "kind: Topic, ", "", 1)))
-	expect(t, err, []string{"x.yaml:6: items[2].kind: is \"\"; use Cluster or Topic"})
+	expect(t, err, []string{"x.yaml:6: items[2].kind: is \"\"; use Cluster, Topic or Fault"})
 	_, err = DecodeBytes("x.yaml", []byte("apiVersion: wiber.dev/v1alpha1\nkind: NodeList\nitems: [{kind: Node}]\n"))
 	expect(t, err, []string{"x.yaml:3: items[0].kind: Node objects are created by the controller"})
 }

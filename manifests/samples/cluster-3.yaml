@@ -24,6 +24,7 @@ spec:
   scrubInterval: 168h           # the time in which a node reads all of its data once, to find damage on the disk; 0s: never
   memory: 1GiB                  # how much memory each node should use at most, at least 128MiB
   segmentSize: 64MiB            # of the files of a node's log, 1MiB to 1GiB; disk space is freed one file at a time
+  # allowFaults: false          # whether admin may inject faults; not for production
   # access:                     # permissions of clients other than admin; a change needs no restart
   #   - {name: billing, write: 'orders.*'}
   #   - {name: dashboards, read: '*'}

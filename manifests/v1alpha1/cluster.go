@@ -86,6 +86,8 @@ type ClusterSpec struct {
 	SegmentSize Size `json:"segmentSize,omitzero"`
 	// Access has the permissions of clients other than admin. A change takes effect without a restart.
 	Access []AccessRule `json:"access,omitempty"`
+	// AllowFaults lets admin inject faults into the nodes. Do not set it in production.
+	AllowFaults bool `json:"allowFaults,omitempty"`
 
 	// HotLog has no effect. Only DefaultHotLog is accepted, and Cluster.Default clears it.
 	//
@@ -93,7 +95,7 @@ type ClusterSpec struct {
 	HotLog Size `json:"hotLog,omitzero" deprecated:"true"`
 	// FaultInjection has no effect. Only false is accepted.
 	//
-	// Deprecated: Remove the field.
+	// Deprecated: Use AllowFaults.
 	FaultInjection bool `json:"faultInjection,omitempty" deprecated:"true"`
 }
 

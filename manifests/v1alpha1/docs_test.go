@@ -19,7 +19,7 @@ func TestEveryFieldIsDocumented(t *testing.T) {
 		TypeMeta   `json:",inline"`
 		ObjectMeta `json:"metadata"`
 	}
-	for heading, defaults := range map[string]any{"Metadata": head{}, "Cluster": NewCluster().Spec, "Topic": NewTopic().Spec} {
+	for heading, defaults := range map[string]any{"Metadata": head{}, "Cluster": NewCluster().Spec, "Topic": NewTopic().Spec, "Fault": NewFault().Spec} {
 		_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
 		section, _, _ = strings.Cut(section, "\n## ")
 		eachField("", reflect.ValueOf(defaults), func(path string, value reflect.Value) {

@@ -20,6 +20,7 @@ const (
 	KindTopic   = "Topic"
 	KindEvent   = "Event"
 	KindGroup   = "Group" // a consumer group
+	KindFault   = "Fault"
 )
 
 // AnnotationCreatedBy is set to CreatedByPublish on topics that were created by a publish.
@@ -58,8 +59,8 @@ func (t *TypeMeta) Type() *TypeMeta { return t }
 type ObjectMeta struct {
 	// Name is the name of the cluster or topic, or the id of the node.
 	Name string `json:"name,omitempty"`
-	// Namespace is the name of the cluster to which a Node, Topic or Event belongs. A Cluster
-	// has none.
+	// Namespace is the name of the cluster to which a Node, Topic, Fault or Event belongs. A
+	// Cluster has none.
 	Namespace string `json:"namespace,omitempty"`
 	// UID distinguishes the object from others that had the same name.
 	UID string `json:"uid,omitempty"`
@@ -90,7 +91,7 @@ func (m ObjectMeta) clone() ObjectMeta {
 	return m
 }
 
-// Object is any object of this API: *Cluster, *Node, *Topic, *ConsumerGroup or *Event.
+// Object is any object of this API: *Cluster, *Node, *Topic, *ConsumerGroup, *Fault or *Event.
 type Object interface {
 	Type() *TypeMeta
 	Meta() *ObjectMeta
@@ -131,10 +132,10 @@ func NewList[T any](kind string, items []T) List[T] {
 func Resource(kind string) string { return strings.ToLower(kind) + "s" }
 
 // KindOf returns the kind that a word names, such as KindNode for "node" or "nodes". It ignores
-// case. ok is false unless the kind is Cluster, Node or Topic.
+// case. ok is false unless the kind is Cluster, Node, Topic or Fault.
 func KindOf(word string) (kind string, ok bool) {
 	word = strings.ToLower(word)
-	for _, kind := range []string{KindCluster, KindNode, KindTopic} {
+	for _, kind := range []string{KindCluster, KindNode, KindTopic, KindFault} {
 		if word == strings.ToLower(kind) || word == Resource(kind) {
 			return kind, true
 		}

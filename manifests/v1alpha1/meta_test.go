@@ -75,7 +75,7 @@ func TestEmptyListIsNotNull(t *testing.T) {
 }
 
 func TestKindOf(t *testing.T) {
-	for word, want := range map[string]string{"node": "Node", "nodes": "Node", "Node": "Node", "TOPICS": "Topic", "cluster": "Cluster", "nod": "", "faults": "", "": ""} {
+	for word, want := range map[string]string{"node": "Node", "nodes": "Node", "Node": "Node", "TOPICS": "Topic", "cluster": "Cluster", "nod": "", "faults": "Fault", "": ""} {
 		kind, ok := KindOf(word)
 		if kind != want || ok != (want != "") {
 			t.Errorf("KindOf(%q) = %q, %v; want %q", word, kind, ok, want)
