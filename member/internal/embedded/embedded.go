@@ -14,6 +14,7 @@ import (
 	"sync"
 
 	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/member/internal/fault"
 	"github.com/wiber/wiber/topics/backend"
 )
 
@@ -22,6 +23,9 @@ var ErrKilled = errors.New("the node was killed")
 
 // Node controls one call of member.Run. Its methods may be called concurrently.
 type Node struct {
+	// Faults, if set before the node starts, are the faults of the node.
+	Faults *fault.Table
+
 	killed context.Context
 	cancel context.CancelFunc
 
