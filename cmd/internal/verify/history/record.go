@@ -22,9 +22,9 @@ type Record struct {
 	Publishes  []Publish  // in the order of their starts
 	Reads      []Read     // only those that succeeded
 	Deliveries []Delivery // in the order in which they arrived
-	Commits    []Commit   // in the order of their starts
-	Lookups    []Lookup   // only those that succeeded
-	Logs       []Log      // read at the end
+	Commits    []Commit
+	Lookups    []Lookup // only those that succeeded
+	Logs       []Log    // read at the end
 
 	Faults  []Fault
 	Leaders []Leader // in the order of time
@@ -77,6 +77,8 @@ type Client struct {
 	Name string // such as "kafka-producer-1"
 	Role Role
 	IDs  bool // its messages have the id Key.ID
+	// Batches is set for a Kafka producer, whose messages share a stamp if they share a batch.
+	Batches bool
 	// Padding is the number of extra bytes in each of its values, which have about 100 otherwise.
 	Padding int
 	// Occasional is set if the client does not run all the time, so it need not progress after the

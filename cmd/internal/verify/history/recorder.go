@@ -149,7 +149,7 @@ func (r *Recorder) Deliver(client int, m *wire.Message) {
 // AddRead records a linearizable read that has succeeded.
 func (r *Recorder) AddRead(read Read) { add(r, &r.record.Reads, read) }
 
-// AddCommit records an attempt to commit. The group makes one at a time in each partition.
+// AddCommit records an attempt to commit.
 func (r *Recorder) AddCommit(c Commit) { add(r, &r.record.Commits, c) }
 
 // AddLookup records a committed offset that the cluster has returned.
