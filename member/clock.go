@@ -171,7 +171,7 @@ func (c *clock) receive(p packet) {
 		_ = c.n.packets.send(response, p.from)
 		c.answered.Add(1)
 	}
-	if news.Due {
+	if news.Due || response == nil && !c.wasSynced() { // the reading may be the one that await needs
 		c.wake()
 	}
 	if news.Contradicts != 0 {
@@ -194,12 +194,8 @@ func (c *clock) logChanges(s timesvc.Status) {
 		default:
 			log.Info("clock synchronised", "offset", s.Offset, "eps", s.Eps)
 		}
-		if s.State != timesvc.Unsyncd {
-			select {
-			case <-c.synced:
-			default:
-				close(c.synced)
-			}
+		if s.State != timesvc.Unsyncd && !c.wasSynced() {
+			close(c.synced)
 		}
 		c.logged = s.State
 	}
@@ -213,6 +209,16 @@ func (c *clock) logChanges(s timesvc.Status) {
 				log.Info("a node's clock is in use again", "peer", c.nodeName(p.ID), "offset", p.Offset)
 			}
 		}
+	}
+}
+
+// wasSynced reports whether the clock has ever been synchronised.
+func (c *clock) wasSynced() bool {
+	select {
+	case <-c.synced:
+		return true
+	default:
+		return false
 	}
 }
 

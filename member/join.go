@@ -14,8 +14,9 @@ import (
 
 const (
 	joinInterval = 200 * time.Millisecond
-	// During its first hastyFor, a node asks its peers every hastyInterval. A node that is added to a
-	// running cluster needs two or three responses.
+	// During its first hastyFor, a node asks its peers at an interval that doubles from firstInterval
+	// to hastyInterval. It needs two or three responses to form or join a cluster.
+	firstInterval = time.Millisecond
 	hastyInterval = 25 * time.Millisecond
 	hastyFor      = 2 * time.Second
 )
@@ -49,7 +50,7 @@ func (n *node) join(ctx context.Context) error {
 	timer, began := n.clock.NewTimer(0), n.clock.Mono()
 	defer timer.Stop()
 	asking, responses := make(map[contact]bool), make(chan response)
-	logged, loggedAt, closed := "", began, false
+	logged, loggedAt, closed, interval := "", began, false, firstInterval
 	for {
 		done, waiting, err := n.joined()
 		if done && closed {
@@ -84,7 +85,8 @@ func (n *node) join(ctx context.Context) error {
 				}
 			}
 			if n.clock.Mono()-began < hastyFor {
-				timer.Reset(hastyInterval)
+				timer.Reset(interval)
+				interval = min(2*interval, hastyInterval)
 			} else {
 				timer.Reset(joinInterval)
 			}

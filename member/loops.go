@@ -72,7 +72,7 @@ func (n *node) raftLoop(ctx context.Context, e *Engine, appendc chan<- []wal.Rec
 	hold := n.clock.NewTimer(time.Hour)
 	hold.Stop()
 	defer hold.Stop()
-	held := false
+	held, started := false, false
 	steps := n.watchdog.Loop("the raft loop", watchdog.Reads|watchdog.Writes)
 	defer steps.End()
 	for {
@@ -118,6 +118,12 @@ func (n *node) raftLoop(ctx context.Context, e *Engine, appendc chan<- []wal.Rec
 		if w.Drained && drained != nil {
 			drained()
 			drained = nil
+		}
+		if !started {
+			// At the first tick, each group's preferred voter campaigns. It need not wait, because the
+			// links to the running peers are up, and the first Pump has read the committed entries.
+			started = true
+			n.inbox.do(e.Tick)
 		}
 		ticks.arm(e.led())
 	}
