@@ -310,7 +310,7 @@ func (a *app) waitClusterReady(ctx context.Context, s *apiclient.Client, name st
 	object := "cluster." + v1alpha1.Group + "/" + name
 	var c v1alpha1.Cluster // the last version that was received; the timeout may interrupt a request
 	progress := waitNotes{app: a}
-	for {
+	for began := s.Clock.Mono(); ; {
 		var latest v1alpha1.Cluster
 		if err := s.Get(ctx, apiclient.Path+"clusters/"+url.PathEscape(name), nil, &latest); err == nil {
 			c = latest
@@ -347,7 +347,7 @@ func (a *app) waitClusterReady(ctx context.Context, s *apiclient.Client, name st
 				progress.print(strings.Join(append([]string{scaling.Message}, describeNodes(ctx, s, name, joinProgress)...), "; "))
 			}
 		}
-		if pause(ctx, s.Clock, retryEvery) == nil {
+		if pause(ctx, s.Clock, retryAfter(s.Clock.Mono()-began)) == nil {
 			continue
 		}
 		if !errors.Is(context.Cause(ctx), context.DeadlineExceeded) {

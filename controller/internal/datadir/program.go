@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,19 +19,18 @@ func Install(executable, state string, keep ...string) (string, error) {
 	if err := os.MkdirAll(bin, 0o755); err != nil {
 		return "", err
 	}
-	name, err := hashFile(executable)
-	if err != nil {
-		return "", err
-	}
-	path := filepath.Join(bin, name)
-	if installed, err := hashFile(path); err != nil || installed != name {
-		if path, err = copyProgram(executable, bin); err != nil {
-			return "", err
-		}
-	}
 	old, err := os.ReadDir(bin)
 	if err != nil {
 		return "", err
+	}
+	path, ok := "", false
+	if len(old) > 0 {
+		path, ok = intactCopy(executable, bin)
+	}
+	if !ok {
+		if path, err = copyProgram(executable, bin); err != nil {
+			return "", err
+		}
 	}
 	for _, e := range old {
 		if other := filepath.Join(bin, e.Name()); other != path && !slices.Contains(keep, e.Name()) {
@@ -40,6 +40,17 @@ func Install(executable, state string, keep ...string) (string, error) {
 		}
 	}
 	return path, nil
+}
+
+// intactCopy returns the path of the executable's copy in a folder, if there is an intact one.
+func intactCopy(executable, bin string) (path string, ok bool) {
+	name, err := hashFile(executable)
+	if err != nil {
+		return "", false
+	}
+	path = filepath.Join(bin, name)
+	installed, err := hashFile(path)
+	return path, err == nil && installed == name
 }
 
 // Installed returns the paths of those of the named copies that exist.
@@ -79,9 +90,14 @@ func copyProgram(executable, bin string) (path string, err error) {
 		return "", err
 	}
 	defer os.Remove(tmp.Name())
-	sum := sha256.New()
-	_, err = io.Copy(io.MultiWriter(tmp, sum), src)
-	err = errors.Join(err, tmp.Chmod(0o755), tmp.Close())
+	// The first start of a cluster waits for this, so the kernel copies while a goroutine hashes.
+	sum, hashed := sha256.New(), make(chan error, 1)
+	go func() {
+		_, err := io.Copy(sum, io.NewSectionReader(src, 0, math.MaxInt64))
+		hashed <- err
+	}()
+	_, err = io.Copy(tmp, src)
+	err = errors.Join(err, <-hashed, tmp.Chmod(0o755), tmp.Close())
 	if err != nil {
 		return "", err
 	}

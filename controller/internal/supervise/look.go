@@ -9,7 +9,7 @@ const (
 	// resync is the interval between looks at a node on this machine that has no process.
 	resync = 10 * time.Second
 	// probeEvery is the interval between looks at a running node. For a new process the interval
-	// begins at probeFirst and doubles up to probeStarting, until the node is ready or has run for
+	// is an eighth of its age, from probeFirst to probeStarting, until the node is ready or has run for
 	// startingFor.
 	probeEvery    = time.Second
 	probeFirst    = 10 * time.Millisecond
@@ -103,7 +103,7 @@ func (n *Node) lookInterval(now time.Duration) time.Duration {
 	case p == nil:
 		return resync
 	case !p.everReady && now-p.startedAt < startingFor:
-		return min(max(now-p.startedAt, probeFirst), probeStarting)
+		return min(max((now-p.startedAt)/8, probeFirst), probeStarting)
 	}
 	return probeEvery
 }
