@@ -20,6 +20,7 @@ import (
 	clusterkey "github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/internal/datadir"
+	"github.com/wiber/wiber/controller/internal/faults"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/internal/recorder"
 	"github.com/wiber/wiber/controller/internal/revision"
@@ -39,6 +40,7 @@ const shutdownGrace = 5 * time.Second
 // requests to the owner of each cluster. It is safe for concurrent use.
 type Controller struct {
 	*topicBackend
+	faultBackend
 
 	o           Options
 	store       *store.Store
@@ -257,6 +259,7 @@ func newController(ctx context.Context, o Options, st *store.Store, programs rev
 		Listen: o.Listen, State: o.State, Machine: clusterView{c}, ApplyMu: &c.applyMu, Outvoted: &c.outvoted,
 		Client: o.peers, Store: st, Folders: c.folders, Events: c.events, Clock: o.Clock, Logger: o.Logger,
 	})
+	c.faultBackend = faultBackend{c, faults.NewBoard(o.Clock)}
 	router := nodeapi.NewRouter(o.nodes, clusterView{c})
 	c.topics = nodeapi.NewLists(router, o.Clock)
 	c.topicBackend = nodeapi.NewBackend(router, c.topics, c.clients, c.events)

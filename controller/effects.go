@@ -82,6 +82,8 @@ func (o *owner) begin(e supervise.Effect) {
 		o.goTask(func(ctx context.Context) supervise.Input { return ask.askToExit(ctx, e) })
 	case supervise.PutLayout:
 		o.goTask(func(ctx context.Context) supervise.Input { return ask.putLayout(ctx, e) })
+	case supervise.SendFault:
+		o.goTask(func(ctx context.Context) supervise.Input { return sendFault(ctx, c.o.nodes, e) })
 	case supervise.Prepare:
 		o.goTask(func(ctx context.Context) supervise.Input { return c.prepare(ctx, e) })
 	case supervise.Start:

@@ -70,6 +70,7 @@ func newOwner(c *Controller, name string) *owner {
 func (o *owner) run() {
 	defer close(o.donec)
 	defer o.timer.Stop()
+	defer o.c.board.Publish(o.name, nil)
 	beginc := o.c.beginc
 	for o.cluster == nil || !o.cluster.Ended() {
 		select {
@@ -152,6 +153,7 @@ func (o *owner) advance(in supervise.Input) {
 	now := supervise.Time{Wall: clock.Now(), Mono: clock.Mono()}
 	effects := o.cluster.Step(now, in)
 	o.publishView()
+	o.c.board.Publish(o.name, o.cluster.Faults())
 	var err error
 	for _, e := range effects {
 		if _, isSave := e.(supervise.SaveRecord); exiting && !isSave {
@@ -172,6 +174,7 @@ func (o *owner) fail(err error) {
 		delay = 0
 	}
 	o.cluster, o.failure = nil, failure{err, now, min(cmp.Or(2*delay, errorMin), errorMax)}
+	o.c.board.Publish(o.name, nil) // their leases expire
 	o.timer.Reset(o.failure.delay)
 	o.c.log.Error("reconcile", "key", "cluster/"+o.name, "err", err)
 	for id := range o.waiting {

@@ -81,8 +81,10 @@ type nodeView struct {
 	located, elsewhere bool
 	// lives is also set while a process is being started.
 	lives, alive, ready bool
-	// keptDown is set if the node is held or halted.
+	// keptDown is set if the node is held, halted, or killed by a fault.
 	keptDown bool
+	// isolated is set if a fault has paused the node or cut it off.
+	isolated bool
 	// changing is set if the node is joining or leaving.
 	changing bool
 	groups   []nodestatus.Group
@@ -105,7 +107,8 @@ func (o *owner) publishView() {
 	views := make(map[string]nodeView, len(o.cluster.Nodes))
 	for id, n := range o.cluster.Nodes {
 		v := nodeView{listening: n.Listening(), lives: n.Lives(), alive: n.Process != nil, ready: n.Ready(),
-			keptDown: n.Hold != nil || n.Record.Halted != "", changing: o.cluster.Changing(id), groups: n.Report.Groups}
+			keptDown: n.Hold != nil || n.Record.Halted != "" || n.Impact.KilledBy != "", isolated: n.Impact.Isolated,
+			changing: o.cluster.Changing(id), groups: n.Report.Groups}
 		v.elsewhere, v.located = n.Elsewhere()
 		views[id] = v
 	}

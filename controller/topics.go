@@ -28,7 +28,7 @@ func (v clusterView) List(name string) ([]v1alpha1.Cluster, error) { return v.c.
 func (v clusterView) Nodes(cl *v1alpha1.Cluster) (nodes []nodeapi.Node) {
 	for _, spec := range cl.AllNodes() {
 		n := v.c.owners.view(cl.Name, spec)
-		nodes = append(nodes, nodeapi.Node{ID: spec.ID, Changing: n.changing, Addr: httpAddress(n.listening), Alive: n.alive, Ready: n.ready,
+		nodes = append(nodes, nodeapi.Node{ID: spec.ID, Changing: n.changing, Addr: httpAddress(n.listening), Alive: n.alive, Ready: n.ready && !n.isolated,
 			ClientAddr: nodeapi.Address(n.listening, n.listening.Port), Expected: n.alive || !spec.Stopped && !n.keptDown, Groups: n.groups})
 	}
 	return nodes

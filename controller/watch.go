@@ -17,6 +17,9 @@ func (c *Controller) Watch(ctx context.Context, o apiserver.WatchOptions) (apise
 	if o.Kind == v1alpha1.KindTopic {
 		return c.topics.Watch(ctx, o)
 	}
+	if o.Kind == v1alpha1.KindFault {
+		return c.board.Watch(o), nil
+	}
 	if o.Kind == v1alpha1.KindNode && o.Cluster == "" && o.Name != "" {
 		// The node need not exist yet. But if several clusters have a node with this id, the watch
 		// must follow only one.

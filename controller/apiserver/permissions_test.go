@@ -61,6 +61,20 @@ func (s secretive) Watch(ctx context.Context, o WatchOptions) (Watch, error) {
 	return w, nil
 }
 
+func (secretive) Faults(string) (v1alpha1.FaultList, error) {
+	return twoOf(v1alpha1.KindFault, func(m v1alpha1.ObjectMeta) v1alpha1.Fault { return v1alpha1.Fault{ObjectMeta: m} }), nil
+}
+
+func (secretive) Fault(string, string) (*v1alpha1.Fault, error) { return v1alpha1.NewFault(), nil }
+
+func (secretive) PutFault(_ context.Context, _ string, f *v1alpha1.Fault, _, _ bool) (Put, error) {
+	return Put{Object: f}, nil
+}
+
+func (secretive) DeleteFaults(context.Context, string, string, bool) ([]v1alpha1.Fault, error) {
+	return make([]v1alpha1.Fault, 1), nil
+}
+
 type oneBatch struct{ events []v1alpha1.WatchEvent }
 
 func (w *oneBatch) Version() string { return "1" }
@@ -132,6 +146,8 @@ func TestEveryPathChecksItsPermission(t *testing.T) {
 		{"GET /events?watch=1", "", 200, "orders"},
 		{"GET /topics/orders/messages?cluster=other", "", 403, "no read permission"},
 		{"GET /nodes/n1/v1/status", "", 503, "not responding"},
+		{"GET " + apiPrefix + "faults?watch=1", "", 403, "only admin"},
+		{"DELETE " + apiPrefix + "faults", "", 403, "only admin"},
 		{"GET /nodes/n1/v1/topics", "", 403, "only admin"},
 		{"GET /nodes/n1/topics/orders/messages", "", 403, "only admin"},
 		{"PUT " + apiPrefix + "topics/orders", fmt.Sprintf(topic, ""), 403, "only admin may change"},

@@ -11,6 +11,7 @@
 //	GET | PUT | DELETE /apis/wiber.dev/v1alpha1/{clusters|nodes|topics}[/{name}]
 //	GET  /apis/wiber.dev/v1alpha1/events[/{name}] events; also at /events
 //	GET  …/{clusters|nodes|topics|events}[/{name}]?watch=1
+//	GET | PUT | DELETE …/faults[/{name}]          faults; also with ?watch=1
 //	GET | DELETE …/groups[/{name}]                consumer groups
 //	POST …/groups/{name}/reset
 //	GET  …/{clusters|nodes|shards}/{name}/why     why an object is in its state
@@ -147,6 +148,7 @@ func (s *Server) routes(o Options) *web.Mux {
 	s.routeRollout(mux)
 	mux.Route(SharePath, web.Methods{http.MethodPost: {Do: s.share(o.ReadOnly), Body: true}})
 	s.routeObjects(mux)
+	s.routeFaults(mux)
 	s.routeExplanations(mux)
 	s.routeScale(mux)
 	s.routeEvents(mux)

@@ -118,7 +118,7 @@ type Node struct {
 	// OtherKey is set if the key of the process differs from the one that the controller passes to
 	// the nodes it starts.
 	OtherKey bool
-	// Held is set if the node is held down by user request. HeldUntil is the end of the hold, or 0
+	// Held is set if the node is held down by a user or a fault. HeldUntil is the end of the hold, or 0
 	// if it has no time limit.
 	Held      bool
 	HeldUntil time.Duration
@@ -146,6 +146,8 @@ type State struct {
 	Paused bool
 	// Moving is set while nodes join or leave. No node that is ready is then restarted for being outdated.
 	Moving bool
+	// Fault is the name of an active fault, or "". No node is restarted for being outdated during it.
+	Fault string
 	// Nodes are the nodes of the spec, and others that still have a process. A node that is not
 	// listed has no process.
 	Nodes []Node
@@ -422,6 +424,8 @@ func (v *view) running(n Node) (Action, bool) {
 		stop.Reason = "restart by user request"
 	case n.Outdated && v.state.Paused:
 		return Action{Kind: Wait, Node: n.ID, Reason: "the rollout is paused"}, true
+	case n.Outdated && v.state.Fault != "":
+		return Action{Kind: Wait, Node: n.ID, Reason: "the rollout continues when fault " + v.state.Fault + " has ended"}, true
 	case n.Outdated && v.state.Moving && n.Ready:
 		return Action{Kind: Wait, Node: n.ID, Reason: "the rollout continues when no node is joining or leaving"}, true
 	case n.Outdated && v.otherKey:

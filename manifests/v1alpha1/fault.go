@@ -97,11 +97,15 @@ type FaultStatus struct {
 	Phase FaultPhase `json:"phase,omitempty"`
 	// Nodes are the affected nodes.
 	Nodes []string `json:"nodes,omitempty"`
-	// Remaining is the time until the fault ends.
+	// EndsAt is when the fault ends, or when it has healed.
+	EndsAt MicroTime `json:"endsAt,omitzero"`
+	// Remaining is the time until the fault ends, as of the response.
 	Remaining Duration `json:"remaining,omitempty"`
 	// Hits is how often the fault has had an effect: the number of requests, writes or packets that
 	// it has delayed, dropped or failed. Kill and Pause count once for each node.
 	Hits int64 `json:"hits"`
+	// Message names a node that has not confirmed the fault, or says why the fault has ended.
+	Message string `json:"message,omitempty"`
 }
 
 // FaultPhase is the stage that a fault has reached.
@@ -116,6 +120,15 @@ const (
 	// FaultHealed: the fault has ended.
 	FaultHealed FaultPhase = "Healed"
 )
+
+// The reasons of events about a fault.
+const (
+	EventFaultStarted = "FaultStarted"
+	EventFaultHealed  = "FaultHealed"
+)
+
+// NodeFault is the NodeStatus.Reason of a node that is Stopped because a Kill fault keeps it down.
+const NodeFault = "Fault"
 
 // NewFault returns a fault with the default duration. Decode into it, then call Default.
 func NewFault() *Fault {

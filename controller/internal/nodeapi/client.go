@@ -70,6 +70,8 @@ type Client interface {
 	Restart(ctx context.Context, addr, start, reason string, force bool) error
 	// PutLayout submits a layout, and returns the resulting one.
 	PutLayout(ctx context.Context, addr string, change nodestatus.LayoutChange, dryRun bool) (nodestatus.Layout, error)
+	// Fault starts or renews the node's part of a fault. If part is nil, it ends it.
+	Fault(ctx context.Context, addr, uid string, part *v1alpha1.Fault) (v1alpha1.FaultStatus, error)
 	// Topic sends a request about topics or consumer groups, and stores the decoded response in the
 	// parameter into.
 	Topic(ctx context.Context, addr string, r Request, into any) (header http.Header, err error)
@@ -197,6 +199,16 @@ func (h *HTTP) PutLayout(ctx context.Context, addr string, change nodestatus.Lay
 	defer cancel()
 	_, err = h.Do(ctx, http.MethodPut, addr, "/v1/layout", url.Values{"dry-run": {strconv.FormatBool(dryRun)}}, change, &layout)
 	return layout, err
+}
+
+// Fault implements Client.
+func (h *HTTP) Fault(ctx context.Context, addr, uid string, part *v1alpha1.Fault) (status v1alpha1.FaultStatus, err error) {
+	if part == nil {
+		_, err = h.Do(ctx, http.MethodDelete, addr, "/v1/faults/"+uid, nil, nil, &status)
+	} else {
+		_, err = h.Do(ctx, http.MethodPut, addr, "/v1/faults/"+uid, nil, part, &status)
+	}
+	return status, err
 }
 
 // probe calls Do with a timeout of ProbeTimeout.

@@ -103,7 +103,7 @@ func (n *Node) awaitedNode(s *step, since time.Duration) (awaited *Node) {
 func (n *Node) returning(s *step) bool {
 	now, p := s.now.Mono, n.Process
 	switch {
-	case n.Hold != nil:
+	case n.held():
 		return false
 	case p == nil && n.place.elsewhere:
 		return n.remote.start != "" && now < n.remote.lostAt+awaitReturn

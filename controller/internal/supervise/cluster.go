@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/controller/internal/datadir"
+	"github.com/wiber/wiber/controller/internal/faults"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -60,6 +61,9 @@ type Cluster struct {
 	end     ending
 	healing healing
 	random  rand.PCG
+	faults  faults.Set
+	// faultsDue is when the faults need the next step, or 0.
+	faultsDue time.Duration
 }
 
 // New returns a Cluster whose first input must be Applied.
@@ -81,6 +85,7 @@ func (c *Cluster) Step(now Time, in Input) []Effect {
 		n.expireHold(now)
 	}
 	s.advanceRequests()
+	s.stepFaults()
 	s.actions = plan.Cluster(c.scaling.spec, s.state())
 	if c.stage == running {
 		c.scaling.submit(s)
@@ -110,7 +115,7 @@ func (c *Cluster) Clone() *Cluster {
 	d := *c
 	d.requests, d.specWriter, d.scaling.inProgress = nil, 0, false
 	d.ids = slices.Clone(c.ids)
-	d.reports = c.reports.clone()
+	d.reports, d.faults = c.reports.clone(), c.faults.Clone()
 	d.Nodes = make(map[string]*Node, len(c.Nodes))
 	for id, n := range c.Nodes {
 		d.Nodes[id] = n.clone()
@@ -194,7 +199,8 @@ func (Tick) record(*step) {}
 
 // state returns the state of the cluster in the form that package plan needs.
 func (s *step) state() plan.State {
-	state := plan.State{Now: s.now.Mono, Down: s.end.why, Paused: s.Object.IsPaused(), Moving: s.scaling.moving(s), Nodes: make([]plan.Node, 0, len(s.ids))}
+	state := plan.State{Now: s.now.Mono, Down: s.end.why, Paused: s.Object.IsPaused(), Moving: s.scaling.moving(s), Fault: s.activeFault(),
+		Nodes: make([]plan.Node, 0, len(s.ids))}
 	for _, n := range s.all() {
 		observed := n.state(s)
 		s.scaling.addState(s, n, &observed)
@@ -215,6 +221,7 @@ func (s *step) nextWake() time.Duration {
 		}
 	}
 	consider(s.scaling.retryAt)
+	consider(s.faultsDue)
 	for _, n := range s.all() {
 		consider(n.look.due)
 		consider(n.backoff.until)

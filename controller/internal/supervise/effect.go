@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/controller/internal/datadir"
+	"github.com/wiber/wiber/controller/internal/faults"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -157,6 +158,13 @@ type PutLayout struct {
 	Change nodestatus.LayoutChange
 }
 
+// SendFault sends a request about a fault to the node Spec. It does not count as the node's task, so
+// no look delays it. Its result is FaultSent.
+type SendFault struct {
+	Spec v1alpha1.NodeSpec
+	faults.Request
+}
+
 // SetStopped marks nodes as stopped or running in the stored spec. Its result is StoppedSet.
 type SetStopped struct {
 	Nodes   []string
@@ -195,5 +203,6 @@ func (Start) effect()          {}
 func (Drain) effect()          {}
 func (AskToExit) effect()      {}
 func (PutLayout) effect()      {}
+func (SendFault) effect()      {}
 func (SetStopped) effect()     {}
 func (Delete) effect()         {}

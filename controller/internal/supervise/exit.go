@@ -32,6 +32,10 @@ func (in Exited) record(s *step) {
 	if how.Reason == leftCluster {
 		outcome.Delay = awaitRemoval
 	}
+	fault := n.Process.killedBy
+	if fault != "" { // neither a back-off nor the restart policy applies
+		outcome = plan.Outcome{Failures: run.Failures}
+	}
 	run.Process = nil
 	run.Stopping = false
 	run.Failures = outcome.Failures
@@ -48,6 +52,9 @@ func (in Exited) record(s *step) {
 		unexpected = 0
 	}
 	next := cmp.Or(outcome.Halted, restarting(unexpected, outcome.Delay))
+	if fault != "" {
+		next = "restarting when the fault ends"
+	}
 	run.EndLine = endLine(run, pid, how.Reason, next, how.Requested, n.Hold)
 	if in.Exit.Known && in.Exit.Code == v1alpha1.ExitNoRestart && in.LastError != "" {
 		run.Halted = reason // the node's own error is more specific
@@ -80,6 +87,9 @@ func (n *Node) describeExit(s *step, exit proc.Exit) plan.Exit {
 	}
 	if why := p.liveness.why; why != "" && !p.Stopping {
 		how.Reason = "killed because it hung: " + why
+	}
+	if p.killedBy != "" {
+		how.Reason = "killed by fault " + p.killedBy
 	}
 	if p.adopted {
 		how.Ran = s.now.Wall.Sub(n.Record.StartedAt)

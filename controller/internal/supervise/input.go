@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/controller/internal/datadir"
+	"github.com/wiber/wiber/controller/internal/faults"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -194,6 +195,9 @@ type LayoutPut struct {
 	Layout  *nodestatus.Layout
 	Refusal string
 }
+
+// FaultSent is the result of SendFault.
+type FaultSent struct{ faults.Answer }
 
 // StoppedSet is the result of SetStopped. If the spec has changed, Applied comes first.
 type StoppedSet struct {

@@ -86,7 +86,9 @@ func (n *Node) notePause(s *step, sig syscall.Signal) {
 
 func (n *Node) paused() bool { return n.Record.PausedPID == n.Process.ID.PID }
 
-func (n *Node) spared() bool { return n.paused() || n.Process.liveness.Traced }
+func (n *Node) spared() bool {
+	return n.paused() || n.Process.liveness.Traced || n.Impact.Target != ""
+}
 
 // hang returns why the node's process seems to hang, or "".
 func (n *Node) hang() string {
@@ -112,6 +114,8 @@ func (n *Node) unknownReason() string {
 	case n.place.elsewhere:
 	case n.paused():
 		return "paused by user request; to continue it, use wiberctl kill " + n.Spec.ID + " --signal CONT"
+	case n.Impact.Target != "":
+		return "fault " + n.Impact.Target + " affects it: " + p.NotReady
 	case p.liveness.Traced:
 		return "a debugger is attached to it"
 	}
@@ -166,7 +170,7 @@ func (s *step) isHealing() bool {
 	case n == nil || s.now.Mono >= s.healing.until:
 		return false
 	case n.Process == nil:
-		return n.wanted(s) && n.Hold == nil && n.Record.Halted == ""
+		return n.wanted(s) && !n.held() && n.Record.Halted == ""
 	}
 	return n.Process.liveness.why != "" || !n.Member()
 }

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/faults"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/store"
@@ -34,6 +35,8 @@ type Node struct {
 	Report nodestatus.Status
 	// Next is what plan wants to happen next, and why. It is zero if nothing is to be done.
 	Next plan.Action
+	// Impact is what the faults do to the node.
+	Impact faults.Impact
 
 	saved     store.Run
 	savedHold *store.Hold
@@ -109,6 +112,10 @@ type Process struct {
 	// signal is the last terminating signal that a user has asked for, or 0.
 	signal   syscall.Signal
 	liveness liveness
+	// allowsFaults is set once it is known to run with that setting. killedBy is the fault for which
+	// it has got SIGKILL, or "".
+	allowsFaults bool
+	killedBy     string
 }
 
 func newNode(cluster string, obj v1alpha1.Node) *Node {
@@ -155,8 +162,8 @@ func (n *Node) state(s *step) plan.Node {
 		ID:        n.Spec.ID,
 		Elsewhere: n.place.elsewhere,
 		Request:   n.request,
-		Held:      n.Hold != nil,
-		HeldUntil: n.heldUntil,
+		Held:      n.held(),
+		HeldUntil: n.heldTill(),
 		Halted:    n.Record.Halted,
 		NotBefore: n.backoff.until,
 		Why:       n.backoff.why,

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/faults"
 	"github.com/wiber/wiber/controller/internal/roster"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
@@ -42,6 +43,8 @@ type Preview struct {
 	Bytes            *uint64
 	// Unscaled says why the cluster would not get the nodes of the spec, or is empty.
 	Unscaled string
+	// Fault is an active fault, or "". The preview begins when the faults have healed.
+	Fault string
 }
 
 // Preview applies cl to a copy of c, and runs the copy against a model until nothing more happens.
@@ -52,10 +55,11 @@ func (c *Cluster) Preview(now Time, cl *v1alpha1.Cluster, locate func(host strin
 	r := &rehearsal{Cluster: c.Clone(), now: now, changedAt: now.Mono, model: newModel(locate, newModelLayout(&c.scaling, cl))}
 	before := r.tolerance()
 	r.result.Tolerance = v1alpha1.Tolerance{Before: before, During: before}
+	r.faults, r.result.Fault = faults.Set{}, c.activeFault()
 	for _, n := range r.all() {
 		// Without a quorum, a node that is not ready may only be waiting for the others.
 		overdue := before >= 0 && !n.returning(&step{Cluster: c, now: now}) && n.Report.Replacement == nil && !c.Changing(n.Spec.ID)
-		r.model.takeOver(n, r.key().ID(), !n.Ready() && (overdue || len(n.Report.Problems) > 0))
+		r.model.takeOver(n, r.key().ID(), !n.Ready() && r.result.Fault == "" && (overdue || len(n.Report.Problems) > 0))
 		r.result.Level = max(r.result.Level, n.Report.Level)
 		if load := n.Report.Load; load != nil && (r.result.Bytes == nil || load.MessageBytes > *r.result.Bytes) {
 			r.result.Bytes = new(load.MessageBytes)
@@ -248,6 +252,8 @@ func (n *Node) whyStart() string {
 		return "after its process has exited"
 	case n.Hold != nil:
 		return fmt.Sprintf("when its hold ends; it is %s", describeHold(n.Hold))
+	case n.Impact.KilledBy != "":
+		return "when fault " + n.Impact.KilledBy + " ends"
 	case n.Record.Halted != "":
 		return "the new spec may have fixed the cause of its exit"
 	}

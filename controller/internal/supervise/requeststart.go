@@ -133,6 +133,8 @@ func (w *startWait) advance(s *step, n *Node) (done bool, err error) {
 		return false, n.conflict("it has been stopped by another request")
 	case n.Hold != nil:
 		return false, n.conflict("it has been killed and held down by another request")
+	case n.Impact.KilledBy != "":
+		return false, n.conflict(fmt.Sprintf("fault %s keeps it down; to start it now, run wiberctl delete fault %[1]s", n.Impact.KilledBy))
 	case s.end.why != "":
 		return false, n.conflict(s.end.why)
 	case tried && p == nil && n.Record.Again && n.Record.LastTermination != nil:

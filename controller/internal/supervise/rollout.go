@@ -175,7 +175,7 @@ func (s *step) rolloutStatus(state plan.State) v1alpha1.RolloutStatus {
 	n := pending[0]
 	r.active = r.active || outdated > 0
 	paused := state.Paused && outdated > 0
-	if r.best.advance(n.progress(len(pending)+outdated)) || paused || state.Moving || n.draining() && !n.place.elsewhere {
+	if r.best.advance(n.progress(len(pending)+outdated)) || paused || state.Moving || state.Fault != "" || n.draining() && !n.place.elsewhere {
 		r.progressAt = s.now.Mono // a drain has its own limit
 	}
 	st.Updated, st.Node, st.Message = st.Total-len(pending), n.Spec.ID, n.describePending(s)

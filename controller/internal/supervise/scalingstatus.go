@@ -76,6 +76,9 @@ func (m *scaling) whyPending(s *step) string {
 	if id := s.awaitsPorts(); id != "" {
 		return fmt.Sprintf("; waiting for %s to restart with its new ports", id)
 	}
+	if name := s.activeFault(); name != "" {
+		return fmt.Sprintf("; waiting for fault %s to end", name)
+	}
 	if working, needed := s.quorum(); working < needed {
 		return fmt.Sprintf("; waiting for a quorum, which is %d of the current %d nodes", needed, m.Voters())
 	}

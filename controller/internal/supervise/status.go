@@ -108,6 +108,8 @@ func (n *Node) phase(s *step) (v1alpha1.NodePhase, string) {
 		return v1alpha1.NodeStopped, v1alpha1.NodeHeld
 	case n.Record.Halted != "":
 		return v1alpha1.NodeStopped, n.Record.Halted
+	case n.Impact.KilledBy != "":
+		return v1alpha1.NodeStopped, v1alpha1.NodeFault
 	case n.attempts.failure != "":
 		return v1alpha1.NodePending, n.attempts.failure
 	case n.backoff.until > s.now.Mono && n.Record.Failures > 1:
@@ -131,11 +133,14 @@ func (n *Node) livePhase() (v1alpha1.NodePhase, string) {
 	return v1alpha1.NodeStarting, p.NotReady
 }
 
-// nextStart returns the time at which a node that is down will be started: when both its hold and
-// its back-off have ended. It returns the zero time if that is unknown.
+// nextStart returns the time at which a node that is down will be started: when its hold, its
+// faults and its back-off have ended. It returns the zero time if that is unknown.
 func (n *Node) nextStart(s *step) (at time.Time) {
 	if n.backoff.until > s.now.Mono {
 		at = n.backoff.wall
+	}
+	if n.Impact.UntilWall.After(at) && n.Record.Halted == "" {
+		at = n.Impact.UntilWall
 	}
 	switch h := n.Hold; {
 	case h == nil:

@@ -22,7 +22,7 @@ type submission struct {
 // submit asks a ready node for the requested layout, if that is due.
 func (m *scaling) submit(s *step) {
 	running := slices.ContainsFunc(m.Entries, func(e roster.Entry) bool { return !e.Stopped })
-	if m.Phase != roster.Pending || m.inProgress || s.now.Mono < m.retryAt || !running || s.end.why != "" || s.notes.OtherCluster != "" || s.awaitsPorts() != "" {
+	if m.Phase != roster.Pending || m.inProgress || s.now.Mono < m.retryAt || !running || s.end.why != "" || s.notes.OtherCluster != "" || s.awaitsPorts() != "" || s.activeFault() != "" {
 		return
 	}
 	if ready := s.ReadyNodes(); len(ready) > 0 {

@@ -16,11 +16,13 @@ type Why struct {
 	Probes map[string]v1alpha1.ProbeResult
 	// Problems are those that the nodes report.
 	Problems []v1alpha1.Cause
+	// Faults are the Fault objects.
+	Faults []*v1alpha1.Fault
 }
 
 // Why describes the state after the last step. It changes nothing.
 func (c *Cluster) Why(now Time) Why {
-	why := Why{Probes: map[string]v1alpha1.ProbeResult{}}
+	why := Why{Probes: map[string]v1alpha1.ProbeResult{}, Faults: c.Faults()}
 	for _, spec := range c.scaling.Nodes() {
 		n := c.Nodes[spec.ID]
 		if n == nil {
@@ -57,6 +59,8 @@ func (n *Node) nextStep(now Time, wanted bool) v1alpha1.NextStep {
 	case n.draining():
 		return at(v1alpha1.ActionKill, a.At, "unless it has exited by the end of its grace period")
 	case n.Process != nil || n.Record.Halted != "":
+	case n.Impact.Until > max(n.heldUntil, n.backoff.until):
+		return at(v1alpha1.ActionStart, n.Impact.Until, "fault "+n.Impact.KilledBy+" ends")
 	case n.heldUntil > n.backoff.until:
 		return at(v1alpha1.ActionStart, n.heldUntil, "its hold ends")
 	default:
@@ -77,6 +81,8 @@ func (n *Node) nextHealing(s *step) (next v1alpha1.NextStep, ok bool) {
 	case l.why != "":
 		next.Action, next.Reason = v1alpha1.ActionKill, "it hangs, and has not exited after SIGQUIT"
 		next.At.Time = s.now.Wall.Add(max(l.killAt-s.now.Mono, 0))
+	case n.Impact.Target != "":
+		next.Reason = "it does not count as hung during fault " + n.Impact.Target
 	case n.spared():
 		next.Reason = "it does not count as hung while it is paused or under a debugger"
 	case timeout == 0:
