@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/wiber/wiber/member/internal/group"
+	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
@@ -64,6 +65,9 @@ func (e *Engine) Read(s topics.Stream, from uint64, maxBytes int) ([]topics.Stor
 		return nil, backend.ErrTopicGone
 	}
 	batches, err := g.Reader().Read(s, from, maxBytes)
+	if planted.Bug == planted.FollowerSkipsBatch && from == 0 && len(batches) > 2 && !g.State().Proposing {
+		batches = append(batches[:1], batches[2:]...)
+	}
 	return batches, e.keeper.ReadFailed(g.ID(), err)
 }
 

@@ -98,7 +98,7 @@ func (t *producerTable) checkBatch(k producerKey, id batch.Producer, count uint3
 		}
 		expected = (p.last + 1) & math.MaxInt32
 	}
-	if seq != expected {
+	if seq != expected && planted.Bug != planted.FollowsIgnored {
 		return seqVerdict{code: Gap, expected: expected}
 	}
 	return seqVerdict{}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/config/key"
+	"github.com/wiber/wiber/member/sim/planted"
 )
 
 // link sends messages to one peer. Its goroutine owns the connection. Other goroutines only add to
@@ -57,7 +58,7 @@ func (l *link) run(ctx context.Context) {
 			l.t.opts.Receiver.OnLink(conn.peer, false)
 		}
 		l.queue.open(false)
-		if ctx.Err() != nil {
+		if ctx.Err() != nil || planted.Bug == planted.NoRedial && conn != nil {
 			return
 		}
 		l.logEnd(err)

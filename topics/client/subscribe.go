@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/topics/wire"
 )
 
@@ -111,6 +112,9 @@ type lag struct {
 
 func (c *cursor) position() wire.Position {
 	if c.known {
+		if planted.Bug == planted.ResumeSkipsOne {
+			return wire.OffsetPosition(c.next + 1)
+		}
 		return wire.OffsetPosition(c.next)
 	}
 	return c.from

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
 )
@@ -106,6 +107,11 @@ func (c *Coordinator) commitLocked(req *kmsg.OffsetCommitRequest, reply func(kms
 		// Offsets of deleted topics are normally removed by group.save after a rebalance. A group
 		// without members never rebalances, so remove them with this commit.
 		change.Offsets = append(change.Offsets, c.obsoleteOffsets(g.name)...)
+	}
+	if planted.Bug == planted.CommitBeforeSaved {
+		c.o.Backend.ChangeGroup(change, func(error) {})
+		reply(resp)
+		return
 	}
 	c.o.Backend.ChangeGroup(change, func(err error) {
 		code := c.changeCode(change.Name, err)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
@@ -77,7 +78,7 @@ func (g *Sender) expireLocked(now time.Duration) {
 		p := g.pending[token]
 		delete(g.pending, token)
 		err := wire.Errorf(wire.Timeout, "timed out waiting for %s: the outcome is unknown; retry with the same id or seq, or the message may be stored twice", g.id.Name())
-		if g.forward.Withdraw(p.ticket) {
+		if g.forward.Withdraw(p.ticket) || planted.Bug == planted.TimeoutAsRefusal {
 			err = wire.Errorf(wire.NoQuorum, "%s has no leader: nothing was written; start more nodes of the cluster, or try again", g.id.Name())
 			if g.state.Leader != 0 {
 				err = wire.Errorf(wire.NoQuorum, "timed out waiting for %s to accept the request: nothing was written; try again", g.id.Name())

@@ -1,5 +1,5 @@
 // Package planted lists deliberate bugs. Tests build them into the program to prove that the
-// simulation finds them.
+// simulation or "wiberctl verify" finds them.
 //
 // A build with the tag "planted" has the bug named by the environment variable WIBER_PLANTED_BUG.
 // In all other builds Bug is an empty constant, so the compiler removes the faulty code. Each bug
@@ -7,7 +7,7 @@
 //
 //	if planted.Bug == planted.VoteNotPersisted {
 //
-// The tests of member/sim run the simulation with each bug.
+// The tests of member/sim run the simulation with each bug of the first list.
 package planted
 
 // The bugs. Each comment names the package that contains the bug.
@@ -137,4 +137,22 @@ const (
 	TailNotRewritten = "tail_not_rewritten"
 	// LostNodeAccepted (member): a node that a recovery has given up is accepted when it returns.
 	LostNodeAccepted = "lost_node_accepted"
+)
+
+// The bugs that only "wiberctl verify" has to find. Some are in code that the simulation does not run.
+const (
+	// TimeoutAsRefusal (member): a request that times out after it was sent to the leader is reported
+	// as not written.
+	TimeoutAsRefusal = "timeout_as_refusal"
+	// FollowsIgnored (topics): a Kafka batch is stored although it does not follow its producer's
+	// previous batch.
+	FollowsIgnored = "follows_ignored"
+	// FollowerSkipsBatch (member): a follower leaves a batch out when it reads a partition.
+	FollowerSkipsBatch = "follower_skips_batch"
+	// ResumeSkipsOne (topics/client): a subscription resumes one message too late.
+	ResumeSkipsOne = "resume_skips_one"
+	// CommitBeforeSaved (topics/kafka): a commit of offsets is acknowledged before it is in the log.
+	CommitBeforeSaved = "commit_before_saved"
+	// NoRedial (raftnode/transport): a link that was up is not dialled again after it breaks.
+	NoRedial = "no_redial"
 )
