@@ -30,6 +30,7 @@ type ward struct {
 	story   []string       // signals and starts
 	times   []time.Duration
 	events  []string
+	observe func(Effect) // gets every effect, unless it is nil
 }
 
 type dueInput struct {
@@ -74,6 +75,9 @@ func (w *ward) tell(format string, args ...any) {
 
 func (w *ward) feed(in Input) {
 	for _, e := range w.Step(Time{time.Unix(1e9, 0).Add(w.now), w.now}, in) {
+		if w.observe != nil {
+			w.observe(e)
+		}
 		switch e := e.(type) {
 		case WakeAt:
 			w.wake = e.At
