@@ -63,7 +63,7 @@ func viewOf(c *Controller, cluster string) (*explain.View, error) {
 	return &explain.View{Now: now.Wall, Cluster: cl, Nodes: nodes.Items, Events: events.Items, Why: state.Why(now), Several: len(all.Items) > 1}, nil
 }
 
-// Plan returns what applying some clusters and topics would do. It serves the route …/plan.
+// Plan returns what applying some clusters, topics and faults would do. It serves the route …/plan.
 func (c *Controller) Plan(ctx context.Context, cluster string, objects []v1alpha1.Object) (*v1alpha1.Plan, error) {
 	return explain.Plan(ctx, planSource{clusterView{c}}, cluster, objects, c.clock.Now())
 }
@@ -87,6 +87,12 @@ func (s planSource) Preview(ctx context.Context, cl *v1alpha1.Cluster) (v1alpha1
 
 func (s planSource) Topics(ctx context.Context, cl *v1alpha1.Cluster) ([]v1alpha1.Topic, error) {
 	return s.c.awaitTopicList(cl)
+}
+
+func (s planSource) PreviewFault(ctx context.Context, cluster string, f *v1alpha1.Fault) (result string, warnings []string, err error) {
+	f.UID = "" // as apply does
+	put, err := s.c.PutFault(ctx, cluster, f, false, true)
+	return put.Result, put.Warnings, err
 }
 
 // previewChange returns what would follow if cl replaced old, which is nil for a new cluster. After

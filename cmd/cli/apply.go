@@ -46,11 +46,11 @@ func (a *app) applyCommand() *cobra.Command {
 	var o applyOptions
 	cmd := &cobra.Command{
 		Use:   "apply -f FILE|FOLDER|-",
-		Short: "Create or update clusters and topics from files",
+		Short: "Create or update clusters, topics and faults from files",
 		Long: `Creates or updates clusters and topics from manifests in files, folders or standard
 input. A manifest replaces the whole spec: fields that it leaves out get their default
 values. All manifests are checked before the first one is applied, and clusters are
-applied before topics.
+applied before topics. Faults come last, and with --wait after the clusters are ready.
 
 The output of "get -o yaml" and "get -o json" can be applied, even after the object was
 deleted: fields that the controller sets (uid, resourceVersion, generation,
@@ -153,13 +153,31 @@ func (a *app) applyDocuments(ctx context.Context, o applyOptions, documents []ma
 			return err
 		}
 	}
-	if err := a.write(ctx, s, documents, o.query()); err != nil {
+	if !o.wait {
+		return a.write(ctx, s, documents, o.query())
+	}
+	// A fault may keep its cluster from being ready.
+	others, faults := splitFaults(documents)
+	if len(others) > 0 {
+		if err := a.write(ctx, s, others, o.query()); err != nil {
+			return err
+		}
+	}
+	if err := a.waitReady(ctx, s, clusterNames(documents), o.timeout); err != nil || len(faults) == 0 {
 		return err
 	}
-	if o.wait {
-		return a.waitReady(ctx, s, clusterNames(documents), o.timeout)
+	return a.write(ctx, s, faults, o.query())
+}
+
+func splitFaults(documents []manifests.Document) (others, faults []manifests.Document) {
+	for _, d := range documents {
+		if d.Object.Type().Kind == v1alpha1.KindFault {
+			faults = append(faults, d)
+		} else {
+			others = append(others, d)
+		}
 	}
-	return nil
+	return others, faults
 }
 
 // printValid prints the result of --dry-run=client.
@@ -198,8 +216,8 @@ func (a *app) documents(ctx context.Context, verb string, files []string) ([]man
 	return documents, a.checkCluster(documents)
 }
 
-// prepare makes documents ready to be sent to the controller. It moves clusters to the front,
-// removes the metadata that the controller sets, and makes each spec.dataRoot an absolute path. A
+// prepare makes documents ready to be sent to the controller. It moves clusters to the front and
+// faults to the end, removes the metadata that the controller sets, and makes each spec.dataRoot an absolute path. A
 // topic's namespace is the name of its cluster. If the documents contain exactly one cluster,
 // topics without a namespace are assigned to that cluster.
 func prepare(documents []manifests.Document) ([]manifests.Document, error) {
@@ -225,7 +243,8 @@ func prepare(documents []manifests.Document) ([]manifests.Document, error) {
 			meta.Namespace = cmp.Or(meta.Namespace, clusters[0].Object.Meta().Name)
 		}
 	}
-	return append(clusters, others...), nil
+	topics, faults := splitFaults(others)
+	return slices.Concat(clusters, topics, faults), nil
 }
 
 // checkCluster returns an error if a topic's metadata.namespace names a different cluster than the
@@ -233,7 +252,7 @@ func prepare(documents []manifests.Document) ([]manifests.Document, error) {
 func (a *app) checkCluster(documents []manifests.Document) error {
 	for _, d := range documents {
 		if ns := d.Object.Meta().Namespace; a.cluster != "" && ns != "" && ns != a.cluster {
-			return fmt.Errorf("%s:%d: topic %s belongs to cluster %s (metadata.namespace), but --cluster is %s; remove one of them", d.File, d.Line, d.Object.Meta().Name, ns, a.cluster)
+			return fmt.Errorf("%s:%d: %s %s belongs to cluster %s (metadata.namespace), but --cluster is %s; remove one of them", d.File, d.Line, resource(d.Object.Type().Kind).singular(), d.Object.Meta().Name, ns, a.cluster)
 		}
 	}
 	return nil

@@ -19,10 +19,13 @@ import (
 // The tools are kubectl, docker compose, kcat, redis-cli and Kafka's command-line tools.
 var elsewhere = byName(map[string]string{
 	"annotate, label":           `"wiberctl edit" and "wiberctl patch" change labels and annotations`,
-	"api-resources":             `"wiberctl get" shows clusters, nodes, topics, groups and events`,
+	"api-resources":             `"wiberctl get" shows clusters, nodes, topics, groups, faults and events`,
 	"attach":                    `"wiberctl logs -f NODE" follows the output of a node`,
 	"autoscale":                 `"wiberctl scale --replicas N" changes the number of nodes`,
 	"cat, read, xrange":         `"wiberctl history TOPIC" prints the messages of a topic`,
+	"chaos, fault, inject":      `"wiberctl create fault ACTION NODE" injects a fault`,
+	"faults":                    `"wiberctl get faults" lists the faults`,
+	"heal":                      `"wiberctl delete faults --all" heals all faults`,
 	"cluster-info, info":        `"wiberctl status" shows the cluster and its nodes`,
 	"consume, subscribe, xread": `"wiberctl sub TOPIC" reads messages`,
 	"cordon":                    `"wiberctl stop NODE" stops a node until "wiberctl start NODE"`,

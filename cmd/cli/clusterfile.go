@@ -56,7 +56,8 @@ func firstDocuments() (documents []manifests.Document, source string, err error)
 }
 
 // unappliedFile returns a warning if the working folder has a cluster file that differs from the
-// existing clusters, and "" otherwise. Whether nodes are stopped does not count.
+// existing clusters, and "" otherwise. Whether nodes are stopped does not count, nor does the effect of
+// "up --allow-faults".
 func unappliedFile(existing []v1alpha1.Cluster) string {
 	file := findClusterFile()
 	if file == nil {
@@ -69,7 +70,10 @@ func unappliedFile(existing []v1alpha1.Cluster) string {
 	manifests.Place(documents, existing, nil)
 	for _, d := range documents {
 		c, ok := d.Object.(*v1alpha1.Cluster)
-		if ok && !slices.ContainsFunc(existing, func(e v1alpha1.Cluster) bool { return isSameCluster(&e, c) }) {
+		if ok && !slices.ContainsFunc(existing, func(e v1alpha1.Cluster) bool {
+			e.Spec.AllowFaults = e.Spec.AllowFaults && c.Spec.AllowFaults
+			return isSameCluster(&e, c)
+		}) {
 			return fmt.Sprintf(`%s differs from the existing cluster and was not applied; "wiberctl diff -f %[1]s" shows the changes, and "wiberctl apply -f %[1]s" applies them`, file.Name)
 		}
 	}

@@ -38,15 +38,15 @@ var retentionFlags = []string{"retention-age", "retention-bytes", "retention-mes
 func (a *app) createCommand() *cobra.Command {
 	o := createOptions{applyOptions: applyOptions{create: true}, spec: v1alpha1.DefaultTopicSpec()}
 	cmd := &cobra.Command{
-		Use:   "create topic NAME | -f FILE|FOLDER|-",
-		Short: "Create a topic, or the clusters and topics in files",
+		Use:   "create topic NAME | fault ACTION | -f FILE|FOLDER|-",
+		Short: "Create a topic or a fault, or the objects in files",
 		Long: `Creates a topic and returns when messages can be published to it. It is an error if the
 topic exists; to change its settings, use edit or apply.
 
 With --dry-run=client -o yaml it prints the topic as a file for apply.
 
 "create -f" is like "apply -f", but does not change objects that exist: each of them is an
-error, and the others are created.`,
+error, and the others are created. For faults, see "wiberctl create fault --help".`,
 		Example: `  wiberctl create topic orders --partitions 3
   wiberctl create topic events --dedup-window 0s --deletion-policy Delete
   wiberctl create topic logs --retention-age 7d --retention-bytes 10GB
@@ -83,6 +83,7 @@ error, and the others are created.`,
 			return a.applyDocuments(cmd.Context(), o.applyOptions, []manifests.Document{{Object: t}})
 		},
 	}
+	cmd.AddCommand(a.createFaultCommand())
 	filesFlag(cmd, &o.files, ", with the objects to create")
 	flags := cmd.Flags()
 	flags.IntVar(&o.spec.Partitions, "partitions", o.spec.Partitions, "the `number` of partitions; it can grow later, but not shrink")
@@ -151,7 +152,7 @@ func parseBytes(text string) (int64, error) {
 // topic returns the topic that the arguments and flags describe.
 func (o *createOptions) topic(args []string) (*v1alpha1.Topic, error) {
 	if len(args) == 0 {
-		return nil, errors.New("specify what to create: topic NAME, or -f FILE")
+		return nil, errors.New("specify what to create: topic NAME, fault ACTION, or -f FILE")
 	}
 	if kind, name, ok := strings.Cut(args[0], "/"); ok {
 		args = slices.Concat([]string{kind, name}, args[1:])
@@ -162,8 +163,10 @@ func (o *createOptions) topic(args []string) (*v1alpha1.Topic, error) {
 		return nil, err
 	case r == v1alpha1.KindCluster:
 		return nil, errors.New("clusters are created from a file: wiberctl create -f FILE")
+	case r == v1alpha1.KindFault:
+		return nil, errors.New("a fault is created from its action: wiberctl create fault ACTION NODE")
 	case r != v1alpha1.KindTopic:
-		return nil, fmt.Errorf("only topics can be created, not %s", r.plural())
+		return nil, fmt.Errorf("only topics and faults can be created, not %s", r.plural())
 	case len(args) < 2:
 		return nil, errors.New("specify a name for the topic: topic NAME")
 	case len(args) > 2:

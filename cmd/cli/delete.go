@@ -21,20 +21,21 @@ import (
 type deleteOptions struct {
 	files          []string
 	dryRun         string
+	all            bool
 	purge          bool
 	allowDataLoss  bool
 	ignoreNotFound bool
 }
 
-// deleteCommand deletes clusters, topics and consumer groups.
+// deleteCommand deletes clusters, topics, consumer groups and faults.
 func (a *app) deleteCommand() *cobra.Command {
 	var o deleteOptions
 	cmd := &cobra.Command{
 		Use:   "delete -f FILE|FOLDER|- | KIND NAME…",
-		Short: "Delete clusters, topics and consumer groups",
+		Short: "Delete clusters, topics, consumer groups and faults",
 		Long: `Deletes clusters and topics, by name or as listed in files, and returns when they are
-deleted. Topics are deleted first. -l selects clusters by their labels. The kind may be left
-out for a single name that no other object has.
+deleted. Faults are deleted first, then topics. -l selects clusters or faults by their labels.
+The kind may be left out for a single name that no other object has.
 
 Deleting a cluster drains and stops its nodes but keeps their data, which is used again
 if you apply the same cluster later. --purge-data also deletes the data, but keeps and
@@ -44,14 +45,23 @@ all of them; a machine that is down follows when it is back.
 Deleting a topic deletes its messages. It therefore needs the deletionPolicy Delete or
 --allow-data-loss.
 
-Deleting a consumer group deletes its committed offsets. Stop its consumers first.`,
+Deleting a consumer group deletes its committed offsets. Stop its consumers first.
+
+Deleting a fault heals it.`,
 		Example: `  wiberctl delete topic orders --allow-data-loss
   wiberctl delete group billing
+  wiberctl delete faults --all
   wiberctl delete cluster/demo
   wiberctl delete clusters -l stage=test --dry-run
   wiberctl delete -f cluster.yaml --purge-data`,
-		ValidArgsFunction: a.completeObjects("cluster", "topic", "group"),
+		ValidArgsFunction: a.completeObjects("cluster", "topic", "group", "fault"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if o.all {
+				if err := cmp.Or(checkDryRun(o.dryRun), o.checkAll(cmd, args)); err != nil {
+					return usage(cmd, err)
+				}
+				return a.deleteAllFaults(cmd.Context(), o.dryRun)
+			}
 			documents, err := a.toDelete(cmd, o.files, args)
 			if documents == nil || err != nil {
 				return err
@@ -64,12 +74,21 @@ Deleting a consumer group deletes its committed offsets. Stop its consumers firs
 	}
 	filesFlag(cmd, &o.files, ", with the objects to delete")
 	flags := cmd.Flags()
+	flags.BoolVar(&o.all, "all", false, "delete all faults of the cluster")
 	flags.BoolVar(&o.purge, "purge-data", false, "also delete the data folders of the cluster's nodes, with all messages")
 	flags.BoolVar(&o.allowDataLoss, "allow-data-loss", false, "delete a topic and its messages even if its deletionPolicy is Retain")
 	flags.BoolVar(&o.ignoreNotFound, "ignore-not-found", false, "ignore objects that do not exist")
 	selectorFlag(cmd)
 	dryRunFlag(cmd, &o.dryRun, "client only lists the objects; server also checks that they can be deleted")
 	return cmd
+}
+
+// checkAll returns an error unless --all is used for faults, and nothing else selects objects.
+func (o *deleteOptions) checkAll(cmd *cobra.Command, args []string) error {
+	if r, _ := resourceOf(strings.Join(args, " ")); r != v1alpha1.KindFault || len(o.files) > 0 || cmd.Flags().Changed("selector") {
+		return errors.New(`--all can only be used as in "wiberctl delete faults --all", without names, -f or --selector`)
+	}
+	return o.check(nil)
 }
 
 // toDelete returns a document for each object that the command line selects, or nil if there is none.
@@ -89,9 +108,11 @@ func (a *app) toDelete(cmd *cobra.Command, files, args []string) ([]manifests.Do
 	}
 	for _, t := range targets {
 		switch {
-		case t.selector != nil && t.resource != v1alpha1.KindCluster:
+		case t.selector != nil && t.resource != v1alpha1.KindCluster && t.resource != v1alpha1.KindFault:
 			// Topics and groups have no labels, so a selector such as !keep would match all of them.
-			return nil, usage(cmd, fmt.Errorf("--selector can only be used to delete clusters, not %s", t.resource.plural()))
+			return nil, usage(cmd, fmt.Errorf("--selector can only be used to delete clusters and faults, not %s", t.resource.plural()))
+		case t.selector == nil && len(t.names) == 0 && t.resource == v1alpha1.KindFault:
+			return nil, usage(cmd, errors.New("specify which faults to delete: fault NAME, or --all"))
 		case t.selector == nil && len(t.names) == 0:
 			return nil, usage(cmd, fmt.Errorf("specify which %s to delete: %s NAME", t.resource.plural(), t.resource.singular()))
 		}
@@ -118,7 +139,7 @@ func (a *app) toDelete(cmd *cobra.Command, files, args []string) ([]manifests.Do
 }
 
 // check returns an error if an object cannot be deleted or a flag has no effect. It also sorts
-// documents so that topics come first.
+// documents so that faults come first, because they may prevent the rest, and clusters last.
 func (o *deleteOptions) check(documents []manifests.Document) error {
 	clusters, topics := 0, 0
 	for _, d := range documents {
@@ -127,7 +148,7 @@ func (o *deleteOptions) check(documents []manifests.Document) error {
 			clusters++
 		case v1alpha1.KindTopic:
 			topics++
-		case v1alpha1.KindGroup:
+		case v1alpha1.KindGroup, v1alpha1.KindFault:
 		case v1alpha1.KindNode:
 			return fmt.Errorf(`a node is part of its cluster and cannot be deleted separately; to keep it stopped, run "wiberctl stop %s"`, d.Object.Meta().Name)
 		default:
@@ -141,9 +162,14 @@ func (o *deleteOptions) check(documents []manifests.Document) error {
 		return errors.New("--allow-data-loss can only be used to delete topics")
 	}
 	slices.SortStableFunc(documents, func(x, y manifests.Document) int {
-		return strings.Compare(y.Object.Type().Kind, x.Object.Type().Kind) // in reverse alphabetical order, Topic comes before Cluster
+		order := []string{v1alpha1.KindFault, v1alpha1.KindTopic, v1alpha1.KindGroup, v1alpha1.KindCluster}
+		return slices.Index(order, x.Object.Type().Kind) - slices.Index(order, y.Object.Type().Kind)
 	})
 	return nil
+}
+
+func (a *app) printDeleted(r resource, name, dryRun string) {
+	fmt.Fprintf(a.stdout, "%s.%s %q deleted%s\n", r.singular(), v1alpha1.Group, name, dryRunSuffix(dryRun))
 }
 
 // delete deletes the objects in order. If the controller refuses to delete one, it continues with
@@ -171,10 +197,12 @@ func (a *app) delete(ctx context.Context, o deleteOptions, documents []manifests
 		code := apiclient.RefusalCode(err)
 		switch {
 		case err == nil:
-			fmt.Fprintf(a.stdout, "%s.%s %q deleted%s\n", r.singular(), v1alpha1.Group, meta.Name, dryRunSuffix(o.dryRun))
+			a.printDeleted(r, meta.Name, o.dryRun)
 		case code == 0:
 			return err
 		case code == http.StatusNotFound && o.ignoreNotFound:
+		case code == http.StatusNotFound && r == v1alpha1.KindFault && len(o.files) > 0: // it removes itself
+			fmt.Fprintf(a.stderr, "fault %q is not active\n", meta.Name)
 		case code == http.StatusConflict && slices.Contains(clusterNames(documents), meta.Namespace):
 			fate := "is kept with the data of its cluster"
 			if o.purge {

@@ -30,7 +30,7 @@ func (a *app) describeCommand() *cobra.Command {
 	var targets []target
 	cmd := &cobra.Command{
 		Use:   "describe KIND [NAME…] | NAME…",
-		Short: "Show the details of a cluster, node, topic or consumer group",
+		Short: "Show the details of a cluster, node, topic, consumer group or fault",
 		Long: `Shows the details of an object: its spec, status and conditions, how a node's last
 process exited, and related events. Without a name it shows every object of that kind.
 Without a kind it looks for a node or cluster of that name, and then for a topic or group.
@@ -41,7 +41,7 @@ For a consumer group it shows the members, and the offset and the lag in each pa
   wiberctl describe cluster/demo
   wiberctl describe group billing
   wiberctl describe topics`,
-		ValidArgsFunction: a.orBareNames(a.completeObjects("cluster", "node", "topic", "group", "event")),
+		ValidArgsFunction: a.orBareNames(a.completeObjects("cluster", "node", "topic", "group", "fault", "event")),
 		Args:              withSelector(&targets, parseObjects),
 		RunE:              func(cmd *cobra.Command, _ []string) error { return a.describe(cmd.Context(), targets) },
 	}

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -109,8 +110,15 @@ func (a *app) preview(ctx context.Context, s *apiclient.Client, documents []mani
 	dry := url.Values{"dryRun": {"All"}}
 	maps.Copy(dry, query)
 	created := map[string]bool{} // true for each cluster that apply would create
+	// A fault may depend on a cluster that would begin to allow faults, or on a new topic.
+	allowing, newTopics := map[string]bool{}, map[[2]string]bool{}
 	for _, d := range documents {
-		p, err := previewObject(ctx, s, d.Object, dry, created[d.Object.Meta().Namespace])
+		cluster, dependent := d.Object.Meta().Namespace, false
+		if f, ok := d.Object.(*v1alpha1.Fault); ok {
+			topic, _, _ := f.Spec.Partition()
+			dependent = allowing[cluster] || newTopics[[2]string{cluster, topic}]
+		}
+		p, err := previewObject(ctx, s, d.Object, dry, created[cluster] || dependent)
 		switch code := apiclient.RefusalCode(err); {
 		case code != 0 && code != http.StatusServiceUnavailable:
 			a.fail(err)
@@ -118,8 +126,12 @@ func (a *app) preview(ctx context.Context, s *apiclient.Client, documents []mani
 		case err != nil:
 			return err
 		}
-		if d.Object.Type().Kind == v1alpha1.KindCluster {
-			created[d.Object.Meta().Name] = p.result == "created"
+		switch o := d.Object.(type) {
+		case *v1alpha1.Cluster:
+			created[o.Name] = p.result == "created"
+			allowing[o.Name] = o.Spec.AllowFaults && slices.ContainsFunc(p.changes, func(c manifests.Change) bool { return c.Field == "spec.allowFaults" })
+		case *v1alpha1.Topic:
+			newTopics[[2]string{cluster, o.Name}] = p.result == "created"
 		}
 		show(d.Object, p)
 		a.warn(p.warnings)
@@ -127,13 +139,13 @@ func (a *app) preview(ctx context.Context, s *apiclient.Client, documents []mani
 	return a.failure()
 }
 
-// previewObject compares the current object with the result of applying o. inNewCluster means that
-// o is a topic whose cluster does not exist yet. The controller cannot check such a topic, so it is
+// previewObject compares the current object with the result of applying o. dependent means that
+// o needs something that apply has yet to create. The controller cannot check such an object, so it is
 // reported as new without a request.
-func previewObject(ctx context.Context, s *apiclient.Client, o v1alpha1.Object, query url.Values, inNewCluster bool) (*preview, error) {
+func previewObject(ctx context.Context, s *apiclient.Client, o v1alpha1.Object, query url.Values, dependent bool) (*preview, error) {
 	before, after := apiclient.Response{Body: []byte("{}")}, apiclient.Response{Status: http.StatusCreated}
 	var err error
-	if inNewCluster {
+	if dependent {
 		after.Body, err = json.Marshal(o)
 	} else if before, err = s.Object(ctx, o); err == nil || apiclient.RefusalCode(err) == http.StatusNotFound {
 		after, err = s.Put(ctx, o, query)

@@ -88,6 +88,8 @@ func checkEditable(verb string, t target) error {
 	case len(t.names) == 0:
 	case t.resource == v1alpha1.KindGroup:
 		return errors.New(`a consumer group has no settings; "wiberctl reset group" changes its offsets`)
+	case t.resource == v1alpha1.KindFault:
+		return errors.New("a fault cannot be changed; delete it, and create another")
 	case t.resource != v1alpha1.KindEvent:
 		return nil
 	}

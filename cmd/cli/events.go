@@ -53,7 +53,7 @@ new events until Ctrl-C.`,
 	flags.BoolVarP(&o.watch, "watch", "w", false, "keep printing new events, until Ctrl-C")
 	flags.StringVar(&o.of, "for", "", "only events about this `object`, as in node/n2")
 	flags.StringSliceVar(&o.types, "types", nil, "only events of these `types`: Normal, Warning")
-	complete(cmd, "for", a.completeObject("node", "cluster", "topic"))
+	complete(cmd, "for", a.completeObject("node", "cluster", "topic", "fault"))
 	complete(cmd, "types", oneOf(string(v1alpha1.EventNormal), string(v1alpha1.EventWarning)))
 	return cmd
 }

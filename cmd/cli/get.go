@@ -20,15 +20,15 @@ func (a *app) getCommand() *cobra.Command {
 	var watch bool
 	var targets []target
 	cmd := &cobra.Command{
-		Use:   "get clusters|nodes|topics|groups|events|all [NAME…]",
-		Short: "Print clusters, nodes, topics, consumer groups or events",
-		Long: `Prints clusters, nodes, topics, consumer groups or events. "get node/n2", "get node n2",
-"get nodes n2" and "get n2" are the same. "get all" prints clusters, nodes and topics. With
--o wide, TERM and COMMIT of a node are those of the catalogue, which has the settings of
-topics, not messages.
+		Use:   "get clusters|nodes|topics|groups|faults|events|all [NAME…]",
+		Short: "Print clusters, nodes, topics, consumer groups, faults or events",
+		Long: `Prints clusters, nodes, topics, consumer groups, faults or events. "get node/n2",
+"get node n2", "get nodes n2" and "get n2" are the same. "get all" prints clusters, nodes and
+topics. With -o wide, TERM and COMMIT of a node are those of the catalogue, which has the
+settings of topics, not messages.
 
--l selects clusters and nodes by their labels. A selector lists requirements that must all
-be met: KEY=VALUE, KEY!=VALUE, KEY in (A,B), KEY notin (A,B), KEY, !KEY, KEY>N and KEY<N.
+-l selects clusters, nodes and faults by their labels. A selector has requirements that must
+all be met: KEY=VALUE, KEY!=VALUE, KEY in (A,B), KEY notin (A,B), KEY, !KEY, KEY>N and KEY<N.
 
 The LAG of a group is the number of unread messages in its topics, and LAG-TIME is the age of
 the oldest of them. In a partition without a committed offset, all messages count as unread.
@@ -46,7 +46,7 @@ and the cluster's spec has only the nodes and the shards.`,
   wiberctl get nodes -o jsonpath='{.items[*].status.pid}'`,
 		Annotations:       map[string]string{outputsKey: objectOutputs},
 		Args:              withSelector(&targets, parseObjects),
-		ValidArgsFunction: a.orBareNames(a.completeObjects("clusters", "nodes", "topics", "groups", "events", "all")),
+		ValidArgsFunction: a.orBareNames(a.completeObjects("clusters", "nodes", "topics", "groups", "faults", "events", "all")),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if watch && a.surveyor != nil {
 				return usage(cmd, errors.New(`-w needs a controller; with --nodes, use "wiberctl status -w"`))

@@ -102,6 +102,8 @@ func (a *app) applyToNodes(ctx context.Context, o applyOptions, documents []mani
 	for _, d := range documents {
 		c, isCluster := d.Object.(*v1alpha1.Cluster)
 		switch meta := d.Object.Meta(); {
+		case d.Object.Type().Kind == v1alpha1.KindFault:
+			return fmt.Errorf("%s:%d: a fault needs a controller, and does not work with --nodes", d.File, d.Line)
 		case isCluster && c.Name != v.Cluster:
 			return fmt.Errorf("%s:%d: this is cluster %s, but the nodes in --nodes belong to cluster %s", d.File, d.Line, c.Name, v.Cluster)
 		case isCluster && c.Spec.Shards != v.Shards:

@@ -51,7 +51,7 @@ func TestFormsOfTargets(t *testing.T) {
 		{"Node/n2 nodes/n3 topic/orders", "nodes[n2 n3] topics[orders]"},
 		{"clusters,topics", "clusters[] topics[]"},
 		{"all", "clusters[] nodes[] topics[]"},
-		{"pods", `unknown resource type "pods": use one of clusters, nodes, topics, groups, events (an object is KIND/NAME, as in node/n1)`},
+		{"pods", `unknown resource type "pods": use one of clusters, nodes, topics, groups, faults, events (an object is KIND/NAME, as in node/n1)`},
 		{"node/", `"node/" is not of the form KIND/NAME`},
 		{"node/n1 n2", `"n2" is not of the form KIND/NAME`},
 		{"node n1 topic/a", `use KIND NAME or KIND/NAME, not both: "topic/a" after "node"`},

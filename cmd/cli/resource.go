@@ -12,7 +12,7 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// resource is a kind of object that the controller serves: Cluster, Node, Topic, Group or Event.
+// resource is a kind of object that the controller serves: Cluster, Node, Topic, Group, Fault or Event.
 type resource string
 
 // plural returns the resource's name as it appears in paths and messages, such as "nodes".
@@ -53,7 +53,7 @@ func refer(r resource, name string) v1alpha1.Object {
 }
 
 // resourceNames lists the resources for error messages.
-var resourceNames = []string{"clusters", "nodes", "topics", "groups", "events"}
+var resourceNames = []string{"clusters", "nodes", "topics", "groups", "faults", "events"}
 
 // target selects objects of one resource: all of them, or the named ones.
 type target struct {

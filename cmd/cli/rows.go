@@ -37,6 +37,8 @@ func rowsOf(f found, now time.Time) (*rows, error) {
 		return makeRows(f, now, nodeColumns, nodeCells)
 	case v1alpha1.KindGroup:
 		return makeRows(f, now, groupColumns, groupCells)
+	case v1alpha1.KindFault:
+		return makeRows(f, now, faultColumns, faultCells)
 	case v1alpha1.KindEvent:
 		return makeRows(f, now, eventColumns, eventCells)
 	default:

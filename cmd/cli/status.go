@@ -38,8 +38,8 @@ func (a *app) statusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show an overview of the cluster",
-		Long: `Shows the cluster's conditions, its nodes with their clocks, its largest topics, and the
-latest events. For details, use "get", "time", "events" and "describe".`,
+		Long: `Shows active faults, the cluster's conditions, its nodes with their clocks, its largest
+topics, and the latest events. For details, use "get", "time", "events" and "describe".`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if watch {
@@ -56,6 +56,7 @@ latest events. For details, use "get", "time", "events" and "describe".`,
 // clusterScreen is what status shows for a cluster.
 type clusterScreen struct {
 	cluster   *v1alpha1.Cluster
+	faults    []v1alpha1.Fault
 	nodes     []v1alpha1.Node
 	loads     []*nodestatus.Load // the resource use of each node; an entry is nil if unknown
 	levels    nodestatus.Levels  // empty if no node reports them
@@ -102,6 +103,7 @@ func (a *app) status(ctx context.Context, w, warnings io.Writer) error {
 		var wg sync.WaitGroup
 		wg.Go(func() { c.loads = readLoads(ctx, s, c.nodes) })
 		wg.Go(func() { c.levels = readLevels(ctx, s, c.nodes) })
+		wg.Go(func() { c.faults = activeFaults(ctx, s, c.cluster) })
 		a.askNodes(ctx, c)
 		wg.Wait()
 		if i > 0 {
@@ -151,6 +153,7 @@ func servesReads(n *v1alpha1.Node) bool {
 func (c *clusterScreen) print(w io.Writer, now time.Time) {
 	var b strings.Builder
 	cl := c.cluster
+	printFaults(&b, c.faults, now)
 	fmt.Fprintf(&b, "Cluster %s: %s, %d of %d nodes ready, %d shards, replication factor %d, age %s\n",
 		cl.Name, clusterState(cl), cl.Status.ReadyNodes, cl.Status.Nodes, cl.Spec.Shards, cl.Spec.ReplicationFactor, age(cl.CreationTimestamp.Time, now))
 	fmt.Fprintf(&b, "Kafka bootstrap servers: %s\n", cl.Spec.KafkaBootstrap())

@@ -29,6 +29,7 @@ import (
 type upOptions struct {
 	file         string
 	detach, open bool
+	withFaults   bool
 }
 
 // exitTimeout is how long a controller that is being shut down may take to exit.
@@ -63,6 +64,7 @@ nothing. Without -f, up continues with the existing cluster.`,
 	cmd.Flags().StringVarP(&o.file, "filename", "f", "", "the `file` to apply (default: ./"+config.ClusterFile+", ./cluster.yaml or ./cluster.yml, if there is no cluster yet)")
 	cmd.Flags().BoolVarP(&o.detach, "detach", "d", false, "run in the background; return when the cluster is ready")
 	cmd.Flags().BoolVar(&o.open, "open", false, "open the page in a browser when the cluster is ready")
+	cmd.Flags().BoolVar(&o.withFaults, "allow-faults", false, `set spec.allowFaults, for "wiberctl create fault"; this restarts nodes that are running`)
 	controllerFlags(cmd)
 	return cmd
 }
@@ -194,8 +196,16 @@ func (f *follower) begin(ctx context.Context, s *apiclient.Client, documents []m
 	case clusters != nil:
 		fmt.Fprintf(f.stdout, "continuing with cluster %s; to apply a file, use -f FILE\n", strings.Join(clusters, ", "))
 	}
+	if clusters != nil && f.withFaults {
+		return clusters, f.allowFaults(ctx, s, clusters)
+	}
 	if clusters != nil {
 		return clusters, nil
+	}
+	for _, d := range documents {
+		if cl, ok := d.Object.(*v1alpha1.Cluster); ok && f.withFaults {
+			cl.Spec.AllowFaults = true
+		}
 	}
 	if err := f.place(ctx, s, documents); err != nil {
 		return nil, err

@@ -60,7 +60,7 @@ is not Ready while nodes join or leave.`,
 			}
 			return withSelector(&targets, parseTargets)(cmd, args)
 		},
-		ValidArgsFunction: a.completeObject("cluster", "node", "topic"),
+		ValidArgsFunction: a.completeObject("cluster", "node", "topic", "fault"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			wanted, err := parseConditions(conditions)
 			if err != nil {

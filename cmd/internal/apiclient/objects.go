@@ -30,8 +30,8 @@ func (c *Client) Object(ctx context.Context, o v1alpha1.Object) (Response, error
 	return c.request(ctx, http.MethodGet, o, nil, nil)
 }
 
-// Put creates or replaces an object. If o is a topic and its cluster is unavailable, the request is
-// retried for up to c.Timeout, because the cluster may still be starting.
+// Put creates or replaces an object. If o is a topic or a fault and its cluster is unavailable, the
+// request is retried for up to c.Timeout, because the cluster may still be starting.
 func (c *Client) Put(ctx context.Context, o v1alpha1.Object, query url.Values) (Response, error) {
 	return c.request(ctx, http.MethodPut, o, query, o)
 }
@@ -57,7 +57,7 @@ func (c *Client) request(parent context.Context, method string, o v1alpha1.Objec
 		switch {
 		case RefusalCode(err) == 0 && ctx.Err() != nil && parent.Err() == nil:
 			return r, cmp.Or(unavailable, fmt.Errorf("%s did not answer within %s", c.Base, c.Timeout))
-		case o.Type().Kind != v1alpha1.KindTopic || RefusalCode(err) != http.StatusServiceUnavailable:
+		case o.Type().Kind != v1alpha1.KindTopic && o.Type().Kind != v1alpha1.KindFault || RefusalCode(err) != http.StatusServiceUnavailable:
 			return r, err
 		}
 		unavailable = err

@@ -45,6 +45,7 @@ func Kinds() ([]*Field, error) {
 	}{
 		{v1alpha1.KindCluster, v1alpha1.NewCluster()},
 		{v1alpha1.KindTopic, v1alpha1.NewTopic()},
+		{v1alpha1.KindFault, v1alpha1.NewFault()},
 		{v1alpha1.KindNode, new(v1alpha1.Node)},
 		{v1alpha1.KindGroup, new(v1alpha1.ConsumerGroup)},
 		{v1alpha1.KindEvent, new(v1alpha1.Event)},

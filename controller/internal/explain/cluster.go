@@ -23,6 +23,7 @@ func (v *View) Whole() *v1alpha1.Explanation {
 		e.State, e.Summary, e.Healthy = ready.Reason, ready.Message, ready.Status == v1alpha1.ConditionTrue
 	}
 	e.Next = v.Next
+	v.addFaults(e, "")
 	if c := v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterQuorumAvailable); c != nil && c.Status == v1alpha1.ConditionFalse {
 		addCause(e, "", "nothing can be written, because "+c.Message)
 	}
@@ -67,7 +68,7 @@ func (v *View) addNodes(e *v1alpha1.Explanation) {
 }
 
 // adviseRecovery names the last resort of a cluster that has some of its nodes, but no quorum. Nodes
-// that a user has stopped or holds down are not lost.
+// that a user has stopped, holds down or has given a fault are not lost.
 func (v *View) adviseRecovery(e *v1alpha1.Explanation) {
 	var lost []string
 	voters, stopped := 0, 0
@@ -75,7 +76,7 @@ func (v *View) adviseRecovery(e *v1alpha1.Explanation) {
 		switch st := &n.Status; {
 		case st.Membership != nil && st.Membership.State == v1alpha1.MembershipJoining:
 			continue
-		case n.Spec.Stopped || st.Reason == v1alpha1.NodeHeld:
+		case n.Spec.Stopped || st.Reason == v1alpha1.NodeHeld || len(v.activeFaults(n.Name)) > 0:
 			stopped++
 		case st.PID == 0 || st.Phase == v1alpha1.NodeUnknown || st.Replacement != nil:
 			lost = append(lost, n.Name)

@@ -22,6 +22,7 @@ func (v *View) Node(id string) *v1alpha1.Explanation {
 	}
 	e := v.begin(v1alpha1.KindNode, id)
 	e.State = string(cmp.Or(n.Status.Phase, v1alpha1.NodePending))
+	v.addFaults(e, id)
 	if n.Status.PID != 0 {
 		v.running(e, n)
 	} else {
@@ -50,6 +51,11 @@ func (v *View) Node(id string) *v1alpha1.Explanation {
 	e.Events = v.latest(func(event *v1alpha1.Event) bool {
 		if event.InvolvedObject.Kind == v1alpha1.KindCluster {
 			return event.Reason == v1alpha1.EventConfigured || strings.HasPrefix(event.Reason, "Rollout") || n.Status.Membership != nil && strings.HasPrefix(event.Reason, "Scaling")
+		}
+		if event.InvolvedObject.Kind == v1alpha1.KindFault {
+			return slices.ContainsFunc(v.Faults, func(f *v1alpha1.Fault) bool {
+				return f.Name == event.InvolvedObject.Name && slices.Contains(f.Status.Nodes, id)
+			})
 		}
 		return event.InvolvedObject.Name == id
 	})
@@ -115,6 +121,8 @@ func (v *View) down(e *v1alpha1.Explanation, n *v1alpha1.Node) {
 	case st.Elsewhere:
 		e.Summary = cmp.Or(st.Reason, "it has not been observed yet")
 		v.advise(e, fmt.Sprintf("Check that the machine %s is up and runs a controller; only that controller can start %s", n.Spec.Host, id), "")
+	case st.Reason == v1alpha1.NodeFault:
+		e.Summary = "a fault has killed it, and keeps it down"
 	case st.Reason == v1alpha1.NodeHeld:
 		e.Summary = "it is held down by user request"
 		v.advise(e, "End the hold", "start "+id)

@@ -25,8 +25,8 @@ type Source interface {
 	Topics(ctx context.Context, cl *v1alpha1.Cluster) ([]v1alpha1.Topic, error)
 }
 
-// Plan returns what applying objects would do. They are clusters and topics with their defaults, and
-// are modified. A topic without a namespace belongs to the only cluster among objects, or else to
+// Plan returns what applying objects would do. They are clusters, topics and faults with their defaults,
+// and are modified. A topic or fault without a namespace belongs to the only cluster among objects, or else to
 // the cluster that source picks for the name given in cluster.
 func Plan(ctx context.Context, source Source, cluster string, objects []v1alpha1.Object, now time.Time) (*v1alpha1.Plan, error) {
 	p := planner{source: source, now: now}
@@ -44,6 +44,11 @@ func Plan(ctx context.Context, source Source, cluster string, objects []v1alpha1
 	for _, o := range objects {
 		if t, ok := o.(*v1alpha1.Topic); ok {
 			p.addTopic(ctx, cmp.Or(t.Namespace, cluster), t)
+		}
+	}
+	for _, o := range objects {
+		if f, ok := o.(*v1alpha1.Fault); ok {
+			p.addFault(ctx, cmp.Or(f.Namespace, cluster), f)
 		}
 	}
 	for i, target := range named {

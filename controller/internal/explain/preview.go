@@ -26,6 +26,9 @@ func (c *Change) Entry(result string) v1alpha1.ObjectPlan {
 	if c.Level != 0 { // an apply never raises the level
 		entry.FeatureLevel = &v1alpha1.LevelChange{Before: c.Level, After: c.Level}
 	}
+	if c.Fault != "" && len(entry.Actions)+len(entry.Moves) > 0 {
+		entry.Warnings = append(entry.Warnings, fmt.Sprintf("restarts and scaling wait until fault %s has ended", c.Fault))
+	}
 	for _, id := range c.Failing {
 		entry.Warnings = append(entry.Warnings, fmt.Sprintf(`the plan assumes that %s starts, but its last start has failed; see "wiberctl why %[1]s"`, id))
 	}

@@ -78,6 +78,7 @@ func CheckShard(cl *v1alpha1.Cluster, name string) error {
 // Shard explains a shard or the catalogue.
 func (v *View) Shard(name string, reports []Report) *v1alpha1.Explanation {
 	e := v.begin(v1alpha1.KindShard, name)
+	v.addFaults(e, "")
 	s, followers := leadership(name, reports)
 	e.Shard, s.Elections = s, v.elections(name, reports)
 	nodes, responding, following, moves, joining := 0, 0, 0, 0, v.Cluster.Joining()
