@@ -18,14 +18,14 @@ type Recorder struct {
 
 	mu           sync.Mutex
 	record       Record
-	publishers   []publisher // by client
+	counters     []counter // by client
 	leaders      map[int]string
 	acknowledged int
 	scratch      []byte
 }
 
-// publisher is the position of a client that publishes.
-type publisher struct{ next, session int }
+// counter numbers the messages of a client.
+type counter struct{ next, session int }
 
 // Attempt is a publish that has begun.
 type Attempt struct {
@@ -51,8 +51,8 @@ func (r *Recorder) AddClient(c Client) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.record.Clients = append(r.record.Clients, c)
-	r.publishers = append(r.publishers, publisher{})
-	return len(r.publishers) - 1
+	r.counters = append(r.counters, counter{})
+	return len(r.counters) - 1
 }
 
 // Begin returns the client's next message, which the caller then sends. Its outcome is unknown
@@ -60,8 +60,8 @@ func (r *Recorder) AddClient(c Client) int {
 func (r *Recorder) Begin(client int) Attempt {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.publishers[client].next++
-	return r.beginLocked(Key{client, r.publishers[client].next - 1})
+	r.counters[client].next++
+	return r.beginLocked(Key{client, r.counters[client].next - 1})
 }
 
 // BeginAgain is like Begin, for a message with an id that was sent before.
@@ -78,7 +78,7 @@ func (r *Recorder) beginLocked(k Key) Attempt {
 	if c.IDs {
 		a.ID = k.ID()
 	}
-	r.record.Publishes = append(r.record.Publishes, Publish{Key: k, Span: Span{Start: r.Now()}, Session: r.publishers[k.Client].session})
+	r.record.Publishes = append(r.record.Publishes, Publish{Key: k, Span: Span{Start: r.Now()}, Session: r.counters[k.Client].session})
 	return a
 }
 
@@ -99,7 +99,7 @@ func (r *Recorder) Finish(a Attempt, o Outcome, receipt wire.Receipt, err error)
 func (r *Recorder) NewSession(client int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.publishers[client].session++
+	r.counters[client].session++
 }
 
 // Acknowledged returns the number of attempts that have been acknowledged.
