@@ -224,6 +224,23 @@ func (b *Tab) OnLoad(script string) {
 	}
 }
 
+// StopClock makes Date report the given time in every page that the tab loads. Timers and
+// performance.now keep running.
+func (b *Tab) StopClock(at time.Time) {
+	b.T.Helper()
+	b.OnLoad(fmt.Sprintf(`window.Date = class extends Date {
+		static time = %d;
+		static now = () => Date.time;
+		constructor(...args) { super(...(args.length > 0 ? args : [Date.time])); }
+	}`, at.UnixMilli()))
+}
+
+// Advance moves the stopped clock of the current page forward.
+func (b *Tab) Advance(d time.Duration) {
+	b.T.Helper()
+	Ask[chromedp.Void](b, fmt.Sprintf("Date.time += %d", d.Milliseconds()))
+}
+
 // Open loads the page at url from scratch. In a used tab it visits about:blank first, because a
 // browser does not reload a page if only the URL's fragment (the part after "#") changes.
 func (b *Tab) Open(url string) {

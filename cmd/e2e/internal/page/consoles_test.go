@@ -36,7 +36,7 @@ func TestPageConsolesShowAKilledLeader(t *testing.T) {
 	t.Parallel()
 	for _, size := range [][2]int64{{1280, 800}, {390, 844}} {
 		f := newFakeElection(t)
-		b := browser.NewTab(t)
+		b := newTab(t)
 		b.Size(size[0], size[1])
 		b.Open(f.server.URL + "/")
 		for n := 1; n <= 3; n++ {
@@ -49,12 +49,12 @@ func TestPageConsolesShowAKilledLeader(t *testing.T) {
 		b.AwaitText(".pause", "Pause")
 		const how = "killed by user request (SIGKILL)"
 		died := object{"reason": how, "signal": "SIGKILL", "exitCode": -1, "at": f.start.Add(239 * time.Second)}
-		f.change(0, object{"phase": "CrashLoopBackOff", "pid": 0, "restarts": 0, "reason": how, "nextStart": clock.Now().Add(time.Minute), "lastTermination": died})
+		f.change(0, object{"phase": "CrashLoopBackOff", "pid": 0, "restarts": 0, "reason": how, "nextStart": now.Add(time.Minute), "lastTermination": died})
 		f.send("logs n1", f.line(239, "ERROR", how+"; restarting in 1m0s"))
 		f.send("logs n2", f.line(239.1, "INFO", "leader changed to n2"))
 		f.send("logs n3", f.line(239.1, "INFO", "leader changed to n2"))
 		b.Await("the console shows the exit", browser.Visible(1, how+"; restarting in 1m0s", ".level-3"))
-		b.Await("and so does its head, with a countdown", fmt.Sprintf("/Down, next start in \\d+ s/.test(document.querySelector('%s .phase').textContent)", browser.Console(1)))
+		b.AwaitText(browser.Console(1)+" .phase", "Down, next start in 60 s")
 		b.Await("the line is red", fmt.Sprintf("getComputedStyle(document.querySelector('%s .ln.level-3')).backgroundColor !== getComputedStyle(document.querySelector('%[1]s .ln')).backgroundColor", browser.Console(1)))
 		b.Await("the others show the election", browser.Visible(2, "leader changed to n2", "")+" && "+browser.Visible(3, "leader changed to n2", ""))
 
@@ -65,7 +65,7 @@ func TestPageConsolesShowAKilledLeader(t *testing.T) {
 			start.WriteString(f.line(240+float64(i)/100, "INFO", fmt.Sprintf("start, step %d.", i)))
 		}
 		f.send("logs n1", start.String())
-		f.change(0, object{"phase": "Running", "pid": 4009, "restarts": 1, "startedAt": clock.Now(), "lastTermination": died})
+		f.change(0, object{"phase": "Running", "pid": 4009, "restarts": 1, "startedAt": now, "lastTermination": died})
 		b.Await("the next process is followed", browser.Visible(1, "start, step 29.", ""))
 		b.Await("the death is out of sight", "!("+browser.Visible(1, how, "")+")")
 		b.Press("▲ " + how)
@@ -79,7 +79,7 @@ func TestPageConsolesShowWhyTheLastRunEnded(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
 	f.before["demo/n1"] = []string{f.line(-60, "ERROR", "killed by SIGKILL; restarting in 1s")}
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/")
 	b.Await("the end of the previous run is there", browser.Visible(1, "killed by SIGKILL", ""))
 	b.Await("and this run below it", fmt.Sprintf("document.querySelector('%s .lines').innerText.match(/killed by SIGKILL[^]*the node restarted[^]*node runs in demo/)", browser.Console(1)))
@@ -89,7 +89,7 @@ func TestPageConsolesShowWhyTheLastRunEnded(t *testing.T) {
 func TestPageConsolesShareATime(t *testing.T) {
 	t.Parallel()
 	f := newFakeElection(t)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/")
 	for n := 1; n <= 3; n++ {
 		b.Await("the newest line is in sight", browser.Visible(n, "second 99.", ""))
@@ -130,7 +130,7 @@ func TestPageConsolesShareATime(t *testing.T) {
 func TestPageConsolesHaveOneSearchAndOnePause(t *testing.T) {
 	t.Parallel()
 	f := newFakeElection(t)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/consoles")
 	b.Await("the newest line is in sight", browser.Visible(1, "second 99.", ""))
 	b.Keys("/")
@@ -181,7 +181,7 @@ func TestPageConsolesHaveOneSearchAndOnePause(t *testing.T) {
 func TestPageConsolesFillTheWindow(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 5)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/")
 	b.Await("the consoles are there", browser.Visible(5, "node runs in demo", ""))
 	b.Keys("p")

@@ -16,7 +16,7 @@ func TestPageKeepsUnpublishedMessages(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
 	f.others = map[string]int{"payments": 1}
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.Fill("#p-value", "precious")
 	b.Excuse(true)
@@ -44,7 +44,7 @@ func TestPageKeepsUnpublishedMessages(t *testing.T) {
 func TestPagePublishesWholeHeaders(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.Fill("#p-value", "with headers")
 	b.Press("+ Header")
@@ -72,7 +72,7 @@ func TestPageRetriesReads(t *testing.T) {
 	f := newFakeController(t, 3)
 	noQuorum := &refusal{http.StatusServiceUnavailable, "NO_QUORUM", "the shard has no leader: read with read=local", "1"}
 	f.refuseReads(noQuorum)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Excuse(true)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.AwaitText(".messages", "Earlier messages cannot be read; retrying.")
@@ -102,7 +102,7 @@ func TestPageShowsWhyReadsFail(t *testing.T) {
 	for i := range 3 {
 		f.change(i, stopped)
 	}
-	b := browser.NewTab(t)
+	b := newTab(t)
 	const noNode = "No node is running, so messages cannot be read. Start nodes on the cluster page"
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.AwaitText(".messages .blank", noNode)
@@ -154,7 +154,7 @@ func TestPageTopicsOfReadOnlyNodes(t *testing.T) {
 	for i := range 3 {
 		f.change(i, object{"phase": "Starting", "reason": "read-only until 16 MiB of disk space are free", "role": "follower", "pid": 4001 + i})
 	}
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topics")
 	b.AwaitText(".topiclist tbody tr", "orders")
 }
@@ -164,7 +164,7 @@ func TestPageTopicsOfReadOnlyNodes(t *testing.T) {
 func TestPageTopicsWithoutController(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topics")
 	b.AwaitText(".topiclist", "orders")
 	b.Show("#/topic/orders")
@@ -190,7 +190,7 @@ func TestPageTopicsWithoutController(t *testing.T) {
 func TestPageTopicsOfStoppedNodes(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 1)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topics")
 	b.AwaitText(".topiclist tbody tr", "180")
 	f.grow(5000)

@@ -67,7 +67,7 @@ func newFakeController(t testing.TB, n int) *fakeController {
 		t.Fatal(err)
 	}
 	f := &fakeController{
-		start: clock.Now().Add(-4 * time.Minute), statuses: map[string]object{}, outputs: map[string]string{}, before: map[string][]string{},
+		start: now.Add(-4 * time.Minute), statuses: map[string]object{}, outputs: map[string]string{}, before: map[string][]string{},
 		sockets: map[*socket]string{}, ready: [2]string{"True", "Ready"},
 		fakeOperator: newFakeOperator(n),
 		fakeTopics:   fakeTopics{partitions: 1, others: map[string]int{}, settings: map[string]v1alpha1.TopicSpec{}, written: map[string]object{}},
@@ -235,7 +235,7 @@ func lineTime(line string) time.Time {
 }
 
 func (f *fakeController) event(kind, name, typ, reason, message string, ago time.Duration) {
-	at := clock.Now().Add(-ago)
+	at := now.Add(-ago)
 	id := fmt.Sprintf("%s.%d", name, len(f.events))
 	f.events = append(f.events, object{
 		"metadata":       object{"name": id, "namespace": "demo", "uid": id},
@@ -298,7 +298,7 @@ func (f *fakeController) routes(page http.Handler) http.Handler {
 		answerJSON(w, list)
 	})
 	mux.HandleFunc("GET /cluster/throughput", func(w http.ResponseWriter, r *http.Request) {
-		messages := make([]any, 200) // 200 s of history, longer than any test keeps a page open
+		messages := make([]any, 200) // one value for each second
 		for i := range messages {
 			messages[i] = 100 + i
 		}
@@ -308,7 +308,7 @@ func (f *fakeController) routes(page http.Handler) http.Handler {
 			messages[100] = f.most
 		}
 		f.mu.Unlock()
-		answerJSON(w, object{"from": clock.Now().Unix() - int64(len(messages)), "messages": messages})
+		answerJSON(w, object{"from": now.Unix() - int64(len(messages)), "messages": messages})
 	})
 	f.routeTopics(mux)
 	f.routeGroups(mux)
@@ -332,6 +332,7 @@ func (f *fakeController) routes(page http.Handler) http.Handler {
 		if down {
 			panic(http.ErrAbortHandler) // closes the connection
 		}
+		w.Header()["Date"] = nil // the page would set its clock by this header
 		mux.ServeHTTP(w, r)
 	})
 }

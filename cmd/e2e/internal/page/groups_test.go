@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/wiber/wiber/cmd/e2e/internal/browser"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -59,7 +58,7 @@ func (f *fakeController) routeGroups(mux *http.ServeMux) {
 func TestPageShowsConsumerGroups(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/groups")
 	b.AwaitText(".consumers", "1,200")
 	b.AwaitText(".consumers", "unknown")

@@ -5,12 +5,22 @@ import (
 	"runtime"
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/wiber/wiber/cmd/e2e/internal/browser"
-	"github.com/wiber/wiber/timesvc"
 )
 
-var clock = timesvc.NewSystem(timesvc.Skew{})
+// now is the time of every fake controller and page. It stands still, so that ages and countdowns do
+// not depend on the speed of the machine. Tab.Advance moves the clock of one page.
+var now = time.Date(2026, time.June, 15, 12, 0, 0, 0, time.Local)
+
+// newTab opens a tab whose clock stands at now.
+func newTab(t *testing.T) *browser.Tab {
+	t.Helper()
+	b := browser.NewTab(t)
+	b.StopClock(now)
+	return b
+}
 
 func TestMain(m *testing.M) {
 	// The tests mostly wait for the one browser, which many more tabs would only slow down.

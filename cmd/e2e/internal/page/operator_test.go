@@ -15,7 +15,7 @@ import (
 func TestPageShowsTheOperator(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.OnLoad(browser.FakeClipboard)
 	b.Open(f.server.URL + "/")
 	b.Press("Copy")
@@ -66,7 +66,7 @@ func TestPageShowsTheOperator(t *testing.T) {
 func TestPageEditsTheManifest(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Excuse(true) // the controller refuses some requests
 	b.Open(f.server.URL + "/#/manifest")
 	b.Edit("electionTimeout", "electionTimeuot")

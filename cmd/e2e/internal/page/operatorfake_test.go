@@ -105,7 +105,6 @@ func (f *fakeController) answerPlan(w http.ResponseWriter, c *v1alpha1.Cluster) 
 }
 
 func explanation(kind, name string) v1alpha1.Explanation {
-	now := clock.Now()
 	at := func(d time.Duration) v1alpha1.MicroTime { return v1alpha1.MicroTime{Time: now.Add(d)} }
 	e := v1alpha1.Explanation{Time: at(0), State: "Degraded", Summary: fmt.Sprintf("about %s/%s %s", kind, name, markup)}
 	switch kind {

@@ -46,7 +46,7 @@ func TestPageFindsTheProcess(t *testing.T) {
 		}
 		f.before["demo/n1"] = append(f.before["demo/n1"], output.String())
 	}
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/" + f.at(-277))
 	b.Await("the nearest line is marked", inSight("run 3, second 20", ".flash"))
 	b.Await("the run is named", "document.querySelector('.runs').selectedIndex === 3")
@@ -81,7 +81,7 @@ func TestPageFindsATimeInALongLog(t *testing.T) {
 		output.WriteString(f.line(float64(i)/100, "INFO", fmt.Sprintf("line %d.", i)))
 	}
 	f.outputs["demo/n1"] = output.String()
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/" + f.at(20))
 	b.Await("the line is marked", inSight("line 2000.", ".flash"))
 	b.AwaitText(".foot", "up to")
@@ -104,7 +104,7 @@ func TestPageOutputKeepsItsPlace(t *testing.T) {
 		output.WriteString(f.line(float64(i)/100, level, fmt.Sprintf("line %d. %s", i, text)))
 	}
 	f.outputs["demo/n1"] = output.String()
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/node/n1")
 	b.AwaitText(".ln", "line 2999.")
 
@@ -152,7 +152,7 @@ func TestPageOutputFormat(t *testing.T) {
 	f := newFakeController(t, 3)
 	written := `time=2026-01-05T23:30:01.250Z level=WARN msg="the \"disk\" is slow" node=n1 took=2s next=2026-01-05T23:30:02.5Z` + "\n" + "\tmain.go:7\n"
 	f.outputs["demo/n1"] = written + f.line(200, "INFO", "now")
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Timezone("Asia/Tokyo")
 	b.Open(f.server.URL + "/#/node/n1")
 	const shown = `2026-01-06 08:30:01.250 WARN  the "disk" is slow took=2s next=2026-01-06 08:30:02.500`

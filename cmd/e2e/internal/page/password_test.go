@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/wiber/wiber/cmd/e2e/internal/browser"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/ui"
 )
@@ -59,7 +58,7 @@ func pageWithAPassword(t *testing.T, sends bool) {
 		server.CloseClientConnections()
 		server.Close()
 	}()
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Excuse(!sends)
 	b.LogIn("admin", "secret-of-admin")
 	b.Open(server.URL)

@@ -33,7 +33,7 @@ func TestPageOfAReadOnlyController(t *testing.T) {
 		server.CloseClientConnections()
 		server.Close()
 	}()
-	b := browser.NewTab(t)
+	b := newTab(t)
 	for _, url := range []string{f.server.URL, server.URL} {
 		b.Open(url)
 		for _, v := range views {
@@ -67,7 +67,7 @@ func TestPageOfAnotherName(t *testing.T) {
 		server.CloseClientConnections()
 		server.Close()
 	}()
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(server.URL)
 	b.AwaitText(".tools", "Log in as admin")
 	for _, v := range views {
@@ -90,7 +90,7 @@ func TestPageOfNodesElsewhere(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.change(1, object{"phase": "Running", "pid": 1, "elsewhere": true})
 	f.change(2, object{"phase": "Unknown", "reason": "cannot reach it on 10.0.0.3: no route to host", "elsewhere": true})
-	b := browser.NewTab(t)
+	b := newTab(t)
 	for node, want := range map[string]string{"n2": "Restart,Stop", "n3": "Stop"} {
 		b.Open(f.server.URL + "/#/node/" + node)
 		b.Await("the buttons of "+node, fmt.Sprintf(`document.querySelector('.actions[aria-label$=%s]')`, node))

@@ -55,7 +55,7 @@ func wantAccessible(b *browser.Tab, where string) {
 func TestPageAddsNodesAfterShowingThePlan(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Size(390, 844)
 	b.Open(f.server.URL + "/#/operator")
 	b.Press("Add a node")
@@ -106,7 +106,7 @@ func TestPageAddsNodesAfterShowingThePlan(t *testing.T) {
 func TestPageRemovesNodesUnlessRefused(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Excuse(true)
 	b.Open(f.server.URL + "/")
 	b.Press("Remove a node")
@@ -145,7 +145,7 @@ func TestPageFollowsNodesThatComeAndGo(t *testing.T) {
 	five := f.spec
 	f.dropLastNode()
 	f.spec.SetNodes(five.Nodes[:4])
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/")
 	shown := func(n int) {
 		t.Helper()
@@ -208,7 +208,7 @@ func TestPageCountsTheMajorityByVoters(t *testing.T) {
 	joining, leaving, down := moving("joining", 10, ""), moving("leaving", 0, ""), object{"phase": "Stopped", "reason": "Held"}
 	up := object{"phase": "Running", "pid": 4001}
 	f := newFakeController(t, 5)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/consoles")
 	var kills []string
 	for i, c := range []struct {
@@ -264,7 +264,7 @@ func TestPageSaysWhereToScale(t *testing.T) {
 		server.CloseClientConnections()
 		server.Close()
 	}()
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(server.URL)
 	for _, v := range [][3]string{{"#/", ".cluster .scaling", "Joining 7%"}, {"#/operator", ".nodelist", hint}, {"#/node/n1", ".nodehead", "Restart"}} {
 		b.Show(v[0])

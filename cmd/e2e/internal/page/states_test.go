@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -19,7 +18,7 @@ import (
 func TestPageHeldNode(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/node/n2")
 	b.Press("Hold down n2")
 	b.Await("the button works again", "!document.querySelector('.actions [aria-disabled=true]')")
@@ -27,15 +26,15 @@ func TestPageHeldNode(t *testing.T) {
 		gone := object{"type": "Ready", "status": "False", "reason": "NoProcess", "message": "its process is not running"}
 		return object{
 			"phase": "Stopped", "reason": "Held", "pid": 0, "incarnation": 2, "restarts": 4, "term": 0, "commit": 0, "lag": 0, "nextStart": next,
-			"lastTermination": object{"exitCode": -1, "signal": "SIGKILL", "at": clock.Now()}, "conditions": []object{gone},
+			"lastTermination": object{"exitCode": -1, "signal": "SIGKILL", "at": now}, "conditions": []object{gone},
 		}
 	}
-	f.change(1, held(clock.Now().Add(90*time.Second)))
-	b.AwaitText(".nodehead .phase", "Held down for")
-	first := browser.Ask[string](b, "document.querySelector('.nodehead .phase').textContent")
-	b.Await("it counts down", fmt.Sprintf("document.querySelector('.nodehead .phase').textContent !== %q", first))
-	f.change(1, held(clock.Now().Add(2*time.Hour)))
-	b.Await("a long hold is shown in minutes", "/Held down for (11\\d|120)m/.test(document.querySelector('.nodehead .phase').textContent)")
+	f.change(1, held(now.Add(90*time.Second)))
+	b.AwaitText(".nodehead .phase", "Held down for 90 s")
+	f.change(1, held(now.Add(2*time.Hour)))
+	b.AwaitText(".nodehead .phase", "Held down for 120m")
+	b.Advance(time.Minute)
+	b.AwaitText(".nodehead .phase", "Held down for 119m")
 	f.change(1, held(nil))
 	b.Await("it is held without an end", "document.querySelector('.nodehead .phase').textContent.endsWith('Held down')")
 	if got := browser.Ask[string](b, "[...document.querySelectorAll('.nodehead button')].map((e) => e.textContent).join()"); got != "Start,Stop,Remove…,Why?,Manifest" {
@@ -60,11 +59,11 @@ func TestPageHeldNode(t *testing.T) {
 	b.AwaitText(".nodes li:nth-child(2)", "Held down")
 	b.AwaitText(".picture .card.tone-bad", "lag –")
 	b.AwaitText(".health", "2/3")
-	f.change(1, held(clock.Now().Add(90*time.Second)))
-	for _, place := range []string{".nodes li:nth-child(2) .phase", ".picture .card.tone-bad .state"} {
-		b.AwaitText(place, "Held down for")
-		first := browser.Ask[string](b, fmt.Sprintf("document.querySelector(%q).textContent", place))
-		b.Await("it counts down in "+place, fmt.Sprintf("document.querySelector(%q).textContent !== %q", place, first))
+	f.change(1, held(now.Add(90*time.Second)))
+	for _, left := range []string{"30 s", "29 s"} {
+		b.AwaitText(".nodes li:nth-child(2) .phase", "Held down for "+left)
+		b.AwaitText(".picture .card.tone-bad .state", "Held down for "+left)
+		b.Advance(time.Second)
 	}
 	b.Press("Start n2")
 	b.Await("the button works again", "!document.querySelector('.actions [aria-disabled=true]')")
@@ -76,7 +75,7 @@ func TestPageHeldNode(t *testing.T) {
 func TestPageHaltedNode(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/node/n2")
 	const why = "exit code 78: node.json: the file is damaged"
 	f.change(1, object{"phase": "Stopped", "reason": why, "pid": 0})
@@ -95,7 +94,7 @@ func TestPageHaltedNode(t *testing.T) {
 func TestPageNewReplica(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/node/n2")
 	f.change(1, object{"phase": "Starting", "reason": "new replica, 42% copied", "pid": 4002,
 		"replacement": object{"reason": "its data folder was empty", "since": f.start, "percent": 42}})
@@ -110,7 +109,7 @@ func TestPageNewReplica(t *testing.T) {
 func TestPageHangingNode(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/")
 	b.AwaitText(".health", "Ready 3/3")
 	b.Await("one link is down", "document.querySelectorAll('.picture .link.broken').length === 1")
@@ -143,7 +142,7 @@ func TestPageSeveralClusters(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
 	f.addCluster("other", 1)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/node/n1")
 	b.AwaitText(".ln", "node runs in demo")
 	choose := func(name string) {
@@ -189,22 +188,14 @@ func TestPageTimelineOfRepeatedEvents(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.event("Node", "n3", "Warning", "NotReady", "it waits", time.Minute)
 	e := f.events[len(f.events)-1]
-	e["count"], e["firstTimestamp"] = 7, clock.Now().Add(-3*time.Minute)
-	b := browser.NewTab(t)
+	e["count"], e["firstTimestamp"] = 7, now.Add(-3*time.Minute)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/timeline")
 	b.Await("it has two marks", "[...document.querySelectorAll('.lanes .mark')].filter((e) => e.getAttribute('aria-label').includes('NotReady')).length === 2")
 	if n := browser.Ask[int](b, "document.querySelectorAll('.lanes .mark line').length"); n != 0 {
 		t.Errorf("%d lines join marks", n)
 	}
 	b.AwaitText(".timeline .eventlist", "it waits (×7)")
-}
-
-// referenceTime imitates a cluster's reference time that is ahead of the wall clock by this
-// duration. It is encoded in JSON as the current wall time plus the duration.
-type referenceTime time.Duration
-
-func (ahead referenceTime) MarshalJSON() ([]byte, error) {
-	return strconv.AppendInt(nil, clock.Now().Add(time.Duration(ahead)).UnixMicro(), 10), nil
 }
 
 // The nodes' clocks may agree with each other and still be wrong, so the page warns if the
@@ -216,11 +207,11 @@ func TestPageComparesTheClusterTimeWithTheWallClock(t *testing.T) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		for _, status := range f.statuses {
-			status["clock"].(object)["reference"] = referenceTime(ahead)
+			status["clock"].(object)["reference"] = now.Add(ahead).UnixMicro()
 		}
 	}
-	setTime(-3*time.Hour + 5*time.Second)
-	b := browser.NewTab(t)
+	setTime(-3 * time.Hour)
+	b := newTab(t)
 	b.Open(f.server.URL + "/")
 	b.AwaitText("[aria-labelledby=clocks-h]", "▲ The cluster’s time is 3h")
 	b.AwaitText("[aria-labelledby=clocks-h]", "behind the clock of the controller’s machine. Check the clocks of the machines (NTP), then restart the nodes")
@@ -235,7 +226,7 @@ func TestPageComparesTheClusterTimeWithTheWallClock(t *testing.T) {
 func TestPagePublishFails(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.Fill("#p-value", "precious")
 	b.Excuse(true)
@@ -270,7 +261,7 @@ func TestPagePublishFails(t *testing.T) {
 func TestPageMissingTopic(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/parcels?show=history")
 	b.AwaitText(".messages", "The first message creates the topic")
 	if text := browser.Ask[string](b, "document.querySelector('main').textContent"); strings.Contains(text, "NO_TOPIC") {
@@ -283,7 +274,7 @@ func TestPageMissingTopic(t *testing.T) {
 func TestPageTopicWithAnInvalidName(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/..")
 	b.AwaitText("h1", "There is no topic ..")
 	b.Show("#/topic/a%2Fb")
@@ -296,7 +287,7 @@ func TestPageTopicWithAnInvalidName(t *testing.T) {
 func TestPageTopicRates(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topics")
 	b.Await("it does not grow", "document.querySelector('.topiclist tbody td:nth-child(3)')?.textContent === '0'")
 	f.grow(500)
@@ -317,12 +308,12 @@ func TestPageLinksToTimes(t *testing.T) {
 		output.WriteString(f.line(float64(i), "INFO", fmt.Sprintf("second %d", i)))
 	}
 	f.outputs["demo/n2"] = output.String()
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/timeline")
 	marks := `[...document.querySelectorAll('.lanes a.mark')].find((e) => e.getAttribute('aria-label').includes('n2 Exited'))`
 	b.Await("the end of n2 is on the axis", marks)
 	browser.Ask[chromedp.Void](b, marks+".dispatchEvent(new MouseEvent('click', {bubbles: true, cancelable: true}))")
-	inSight := "[...document.querySelectorAll('.ln.flash')].some((e) => /second 14[01]/.test(e.textContent) && e.getBoundingClientRect().top > 0 && e.getBoundingClientRect().bottom < innerHeight)"
+	inSight := "[...document.querySelectorAll('.ln.flash')].some((e) => /second 140/.test(e.textContent) && e.getBoundingClientRect().top > 0 && e.getBoundingClientRect().bottom < innerHeight)"
 	b.Await("its output of that second is in sight", inSight)
 	b.Show("#/timeline")
 	row := "[...document.querySelectorAll('.eventlist a')].find((e) => e.textContent.includes('Exited'))"
@@ -332,9 +323,8 @@ func TestPageLinksToTimes(t *testing.T) {
 
 	b.Show("#/topic/orders?show=history")
 	b.AwaitText(".foot", "offsets 130 – 179")
-	// The field takes only whole seconds, so the last message shown has offset 99 or 100.
 	b.FillTime(".messages input[type=datetime-local]", f.start.Add(100*time.Second))
-	b.Await("the messages up to then are shown", "/offsets (50 – 99|51 – 100) /.test(document.querySelector('.foot').textContent)")
+	b.AwaitText(".foot", "offsets 51 – 100 ")
 }
 
 // Killing one node causes many events: every other node reports the failure, and several groups
@@ -360,7 +350,7 @@ func TestPageCountsFailures(t *testing.T) {
 	// the earlier changes.
 	f.event("Node", "n2", "Normal", "LeaderChanged", "leads shard 1 in term 5, after n3", 25*time.Second)
 	f.events[len(f.events)-1]["metadata"].(object)["annotations"] = object{"wiber.dev/group": "1", "wiber.dev/last-leader": "n3"}
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/")
 	for _, text := range []string{
 		"n1 Exited it was ended by SIGKILL", "n1 Suspect n2, n3, n4, n5 see it as suspect", "n1 Dead n2, n3, n4, n5 see it as dead", "n1 Alive n2, n3, n4, n5 see it as alive",
@@ -382,7 +372,7 @@ func TestPageTimelineHasAnAddress(t *testing.T) {
 	f.events = nil
 	f.event("Node", "n2", "Warning", "Exited", "it was ended by SIGKILL", 20*time.Minute)
 	f.event("Node", "n2", "Normal", "Started", "pid 4002", 19*time.Minute)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/timeline")
 	b.AwaitText(".charthead", "299 messages/s") // the latest throughput in the controller's first response
 	b.Press("1 h")
@@ -414,8 +404,8 @@ func TestPageTimelineBeginsWithTheCluster(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.events = nil
 	f.event("Node", "n2", "Normal", "Started", "pid 4002", 200*time.Second)
-	f.made = clock.Now().Add(-200*time.Second - 950*time.Millisecond)
-	b := browser.NewTab(t)
+	f.made = now.Add(-200*time.Second - 950*time.Millisecond)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/timeline")
 	b.Await("the nodes are drawn", "document.querySelectorAll('.lanes .run').length === 3")
 	b.Await("nothing is unknown", "!document.querySelector('.lanes .unknown')")
@@ -426,7 +416,7 @@ func TestPageTimelineBeginsWithTheCluster(t *testing.T) {
 func TestPageTimelineFollowsItsWidth(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.OnLoad(`window.labels = [];
 		const {clearRect, fillText} = CanvasRenderingContext2D.prototype;
 		CanvasRenderingContext2D.prototype.clearRect = function (...a) { window.labels = []; clearRect.apply(this, a); };

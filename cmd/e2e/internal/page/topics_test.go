@@ -47,8 +47,8 @@ func drag(b *browser.Tab, text string, pixels float64) {
 func TestPageShowsJSONAsItWasWritten(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	f.add(0, clock.Now(), `{"id":12345678901234567890,"price":1.10,"a":1,"a":2, "s":"\u00e9, {\"x\":[1]}","none":{},"list":[true,null,1e400,[]]}`)
-	b := browser.NewTab(t)
+	f.add(0, now, `{"id":12345678901234567890,"price":1.10,"a":1,"a":2, "s":"\u00e9, {\"x\":[1]}","none":{},"list":[true,null,1e400,[]]}`)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders?show=history")
 	clickRow(b, "12345678901234567890")
 	b.Await("it is open", "document.querySelector('.detail pre')")
@@ -76,7 +76,7 @@ func TestPageKeepsHeadersApart(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
 	f.messages[179]["headers"] = object{"key": "a header", "empty": "", "offset": "99"}
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders?show=history&until=180&open=179")
 	b.AwaitText(".detail h3", "Headers")
 	facts := "[...document.querySelectorAll('.detail %s div')].map((e) => [...e.children].map((c) => c.textContent).join('=')).join()"
@@ -95,7 +95,7 @@ func TestPageShowsBinaryHeaders(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
 	f.messages[179]["headersBase64"] = [][2]string{{"Ynk=", "YW5uYQ=="}, {"cmF3", "/w=="}}
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders?show=history&until=180&open=179")
 	b.AwaitText(".detail .headers", "byannaraw\ufffd")
 }
@@ -106,7 +106,7 @@ func TestPageShowsTimeOfLastMessage(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
 	f.others = map[string]int{"payments": 1}
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Timezone("UTC")
 	at := func(i int) string { return time.UnixMicro(f.messages[i]["ts"].(int64)).UTC().Format("15:04:05") }
 	b.Open(f.server.URL + "/#/topic/orders")
@@ -122,7 +122,7 @@ func TestPageShowsTimeOfLastMessage(t *testing.T) {
 func TestPageTimeOfLastMessageDoesNotGoBack(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Timezone("UTC")
 	b.OnLoad(`{
 		const fetch = window.fetch;
@@ -146,7 +146,7 @@ func TestPageTimeOfLastMessageDoesNotGoBack(t *testing.T) {
 func TestPageArrivingBeginsWithExistingMessages(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.AwaitText(".divider", "Earlier")
 	b.Await("it has the last 20 messages, the newest first", rows+".join() === '"+joinDown(179, 160)+"'")
@@ -163,7 +163,7 @@ func TestPageMessagesAreAligned(t *testing.T) {
 	f.messages[179]["offset"] = 1137802
 	f.add(1, f.start.Add(-72*time.Hour), "days ago")
 	f.messages = append(f.messages[:1], f.messages[165:]...)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	const edges = "new Set([...document.querySelectorAll(':is(.msgrow, .msghead) .%s')].map((e) => e.getBoundingClientRect().left)).size"
 	check := func(view string) {
 		t.Helper()
@@ -201,7 +201,7 @@ func joinDown(a, b int) string {
 func TestPageArrivingIsPausedWhileReading(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.AwaitText(".messages [role=status]", "Listening")
 	b.Await("earlier messages are shown", "document.querySelector('.divider')")
@@ -276,7 +276,7 @@ func TestPageArrivingIsPausedWhileReading(t *testing.T) {
 func TestPageArrivingSkipsAhead(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.AwaitText(".messages [role=status]", "Listening")
 	// The timestamps of these two messages imitate a cluster whose clock is 3 s behind the
@@ -286,11 +286,11 @@ func TestPageArrivingSkipsAhead(t *testing.T) {
 	b.AwaitText(".msgrow", "on time too")
 	f.mu.Lock()
 	for range 1000 {
-		f.add(0, clock.Now(), "too many")
+		f.add(0, now, "too many")
 	}
-	f.add(0, clock.Now(), "the newest")
+	f.add(0, now, "the newest")
 	f.mu.Unlock()
-	f.send("stream", encode(object{"topic": "orders", "partition": 0, "offset": 182, "ts": clock.Now().Add(-5 * time.Second).UnixMicro(), "value": "old"}))
+	f.send("stream", encode(object{"topic": "orders", "partition": 0, "offset": 182, "ts": now.Add(-5 * time.Second).UnixMicro(), "value": "old"}))
 	b.AwaitText(".msgrow", "the newest")
 	b.AwaitText(".live", "800 of 1,003 skipped; see History")
 	// No more messages arrive, so the page stops skipping and receives every message again.
@@ -319,7 +319,7 @@ func TestPageHistoryOfAllPartitions(t *testing.T) {
 	for _, m := range slices.Backward(f.messages) {
 		want = append(want, fmt.Sprintf("%d@%d", m["partition"], m["offset"]))
 	}
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders?show=history")
 	turn := func(button string, from int) {
 		t.Helper()
@@ -389,7 +389,7 @@ func TestPageShowsTheBeginningOfLongValues(t *testing.T) {
 	for i := range 34 {
 		f.add(0, f.start.Add(time.Duration(i)*time.Second), long)
 	}
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders?show=history")
 	b.AwaitText(".foot", "offsets 0 – 33")
 	clickRow(b, "0123456789abcdef")
@@ -420,7 +420,7 @@ func TestPageSearchesMessages(t *testing.T) {
 	}
 	f.messages[7]["headers"] = object{"trace": "abc-007"}
 	f.messages[8]["key"] = "ABC-007"
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders?show=history")
 	b.AwaitText(".foot", "offsets 2950 – 2999")
 	b.Keys("/")
@@ -458,7 +458,7 @@ func TestPageSearchesMessages(t *testing.T) {
 func TestPageFilterPointsToHistory(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.AwaitText(".arriving", "No new messages yet")
 	b.Fill(".messages input[type=search]", "nowhere")
@@ -468,7 +468,7 @@ func TestPageFilterPointsToHistory(t *testing.T) {
 func TestPageSaysThatMessagesHaveExpired(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.OnLoad(`{
 		const real = window.fetch;
 		const error = {code: 'RANGE', message: 'offset 5 of topic=orders is below the start: first=4900'};
@@ -484,7 +484,7 @@ func TestPageSaysThatMessagesHaveExpired(t *testing.T) {
 func TestPageShowsAllColumnsOfPartitions(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Size(1280, 900)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.AwaitText(".partitions", "Size")
@@ -504,7 +504,7 @@ func TestPageShowsAllColumnsOfPartitions(t *testing.T) {
 func TestPageHistoryHasAddresses(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.OnLoad("Object.defineProperty(navigator, 'clipboard', {value: {writeText: async (text) => { window.copied = text; }}})")
 	b.Open(f.server.URL + "/#/topics")
 	b.AwaitText(".topiclist", "orders")
@@ -534,7 +534,7 @@ func TestPageHistoryHasAddresses(t *testing.T) {
 func TestPageDoesNotPublishByAccident(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.Fill("#p-key", "table-7")
 	b.Keys(kb.Enter)
@@ -567,7 +567,7 @@ func TestPageDoesNotPublishByAccident(t *testing.T) {
 func TestPageShowsWhatItPublished(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	publish := func(value string) {
 		t.Helper()
 		b.Fill("#p-value", value)
@@ -620,7 +620,7 @@ func TestPageShowsWhatItPublished(t *testing.T) {
 func TestPageShowsMessagesFirstOnPhone(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Size(390, 844)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.AwaitText(".msgrow", `"order":179`)
@@ -672,7 +672,7 @@ func TestPageShowsMessagesFirstOnPhone(t *testing.T) {
 func TestPagePublishesAgainOnce(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.Fill("#p-value", "precious")
 	b.Excuse(true)
@@ -721,7 +721,7 @@ func TestPagePublishesAgainOnce(t *testing.T) {
 func TestPageCreatesAndDeletesTopics(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topics")
 	b.AwaitText(".topiclist", "orders")
 	b.Fill(".find input", "pay")
@@ -771,7 +771,7 @@ func TestPageCreatesAndDeletesTopics(t *testing.T) {
 func TestPageChangesTopicSettings(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.Press("Settings…")
 	b.Await("the current settings are shown", `[...document.querySelectorAll('dialog input, dialog select')].map((e) => e.value).join() === '1,10m,1048576,,,,Retain'`)
@@ -821,7 +821,7 @@ func TestPageChangesTopicSettings(t *testing.T) {
 func TestPageShowsManifests(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.OnLoad(browser.FakeClipboard)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.Press("Manifest")
@@ -848,7 +848,7 @@ func TestPageFindsAndSortsTopics(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
 	f.others = map[string]int{"Orders-eu": 12, "payments": 3}
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/topics")
 	names := "[...document.querySelectorAll('.topiclist tbody th')].map((e) => e.textContent).join()"
 	b.Await("they are sorted by name", names+" === 'orders,Orders-eu,payments'")

@@ -49,17 +49,17 @@ func (r refusal) answer(w http.ResponseWriter) {
 	_ = json.NewEncoder(w).Encode(object{"error": object{"code": r.code, "message": r.message}}) // the client may have disconnected
 }
 
-// add adds a message to the topic orders. The parameter "at" is the message's timestamp. It must
-// not be earlier than the timestamp of any message in the same partition.
+// add adds a message to the topic orders. The parameter "at" is the message's timestamp. As in a
+// node, it is raised if necessary, so that the timestamps of a partition increase.
 func (f *fakeController) add(partition int, at time.Time, value string) object {
-	offset := 0
+	offset, ts := 0, at.UnixMicro()
 	for _, m := range slices.Backward(f.messages) {
 		if m["partition"] == partition {
-			offset = m["offset"].(int) + 1
+			offset, ts = m["offset"].(int)+1, max(ts, m["ts"].(int64)+1)
 			break
 		}
 	}
-	m := object{"topic": "orders", "partition": partition, "offset": offset, "ts": at.UnixMicro(), "eps": 180, "lamport": offset, "key": "table-7", "value": value}
+	m := object{"topic": "orders", "partition": partition, "offset": offset, "ts": ts, "eps": 180, "lamport": offset, "key": "table-7", "value": value}
 	i, _ := slices.BinarySearchFunc(f.messages, m, func(a, b object) int {
 		return cmp.Or(cmp.Compare(a["ts"].(int64), b["ts"].(int64)), cmp.Compare(a["partition"].(int), b["partition"].(int)), cmp.Compare(a["offset"].(int), b["offset"].(int)))
 	})
@@ -72,7 +72,7 @@ func (f *fakeController) grow(n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for range n {
-		f.add(0, clock.Now(), "more")
+		f.add(0, now, "more")
 	}
 }
 
@@ -80,7 +80,7 @@ func (f *fakeController) grow(n int) {
 // timestamp is the current time minus ago.
 func (f *fakeController) arrive(ago time.Duration, value string) {
 	f.mu.Lock()
-	frame := encode(f.add(0, clock.Now().Add(-ago), value))
+	frame := encode(f.add(0, now.Add(-ago), value))
 	f.mu.Unlock()
 	f.send("stream", frame)
 }
@@ -351,7 +351,7 @@ func (f *fakeController) publish(w http.ResponseWriter, r *http.Request) {
 	// Store a new message unless it is refused. A 504 response means that the outcome is unknown;
 	// in that case the fake stores the message too, but does not acknowledge it.
 	if !duplicate && (no == nil || no.status == http.StatusGatewayTimeout) {
-		m := f.add(0, clock.Now(), message["value"].(string))
+		m := f.add(0, now, message["value"].(string))
 		delete(m, "key")
 		maps.Copy(m, message)
 		receipt = object{"offset": m["offset"], "partition": 0, "synced": "2/3", "ts": m["ts"], "eps": 180, "term": 3, "index": 9, "lamport": m["lamport"]}

@@ -16,7 +16,7 @@ import (
 // In the page's picture of the cluster, all nodes are visible and do not overlap.
 func TestPageDrawsClustersOfAnySize(t *testing.T) {
 	t.Parallel()
-	b := browser.NewTab(t)
+	b := newTab(t)
 	for _, n := range []int{1, 3, 5, 9} {
 		f := newFakeController(t, n)
 		for _, width := range []int64{1280, 390} {
@@ -49,7 +49,7 @@ func TestPageDrawsClustersOfAnySize(t *testing.T) {
 func TestPageShowsTheStatusOfNodes(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 5)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/")
 	b.AwaitText(".groups tbody tr:first-child", "120330")
 	for selector, text := range map[string]string{
@@ -73,10 +73,10 @@ func TestPageShowsTheStatusOfNodes(t *testing.T) {
 	}
 
 	// After a node has exited, the page shows a countdown to the node's next start.
-	f.change(1, object{"phase": "Restarting", "pid": 0, "nextStart": clock.Now().Add(30e9)})
-	b.AwaitText(".nodes li:nth-child(2) .tone-bad", "Restarting in")
-	f.change(1, object{"phase": "CrashLoopBackOff", "pid": 0, "restarts": 3, "term": 0, "lag": 0, "reason": "it ended with exit code 1", "nextStart": clock.Now().Add(30e9)})
-	b.AwaitText(".nodes li:nth-child(2)", "Down, next start in")
+	f.change(1, object{"phase": "Restarting", "pid": 0, "nextStart": now.Add(30e9)})
+	b.AwaitText(".nodes li:nth-child(2) .tone-bad", "Restarting in 30 s")
+	f.change(1, object{"phase": "CrashLoopBackOff", "pid": 0, "restarts": 3, "term": 0, "lag": 0, "reason": "it ended with exit code 1", "nextStart": now.Add(30e9)})
+	b.AwaitText(".nodes li:nth-child(2)", "Down, next start in 30 s")
 	b.AwaitText(".nodes li:nth-child(2)", "exit code 1")
 	b.AwaitText(".picture .card:nth-of-type(2)", "lag –") // the node's lag is unknown
 	// The group that n2 led is shown without a leader, although the other nodes last reported n2 as
@@ -97,7 +97,7 @@ func TestPageShowsTheStatusOfNodes(t *testing.T) {
 func TestPageShowsTheLoadOfANode(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/node/n2")
 	for _, fact := range []string{
 		"disk2.0 GiB", "free space60 GiB", "clients1", "wantedRunning, revision 2", "version1.1.0",
@@ -131,7 +131,7 @@ func TestPageTerminal(t *testing.T) {
 		}
 	}
 	f.outputs["demo/n1"] = output.String()
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/node/n1")
 	b.AwaitText(".foot", "10,000 lines of 12,001")
 	b.AwaitText(".ln", "line 11999")
@@ -216,7 +216,7 @@ var views = []view{
 	{"history", "#/topics/orders?show=history", ".messages:has(.foot) .msg"},
 	{"groups", "#/groups", ".consumers tbody tr"},
 	{"group", "#/group/billing", ".consumers small"},
-	{"timeline", "#/timeline?minutes=15", ".lanes .mark"}, // the fake's events leave the default period after 200 s
+	{"timeline", "#/timeline", ".lanes .mark"},
 	{"nowhere", "#/nowhere", ".empty h1"},
 }
 
@@ -231,10 +231,10 @@ func TestPageIsAccessible(t *testing.T) {
 	t.Parallel()
 	f, ill, empty := newFakeController(t, 3), newFakeController(t, 3), newFakeController(t, 0)
 	silent := object{"type": "Ready", "status": "False", "reason": "Running", "message": "no response within 1s"}
-	ill.change(0, object{"phase": "CrashLoopBackOff", "pid": 0, "restarts": 3, "reason": "exit code 1", "nextStart": clock.Now().Add(time.Hour)})
+	ill.change(0, object{"phase": "CrashLoopBackOff", "pid": 0, "restarts": 3, "reason": "exit code 1", "nextStart": now.Add(time.Hour)})
 	ill.change(1, object{"phase": "Stopped", "reason": "Held", "pid": 0})
 	ill.change(2, object{"phase": "Running", "pid": 4003, "conditions": []object{silent}})
-	b := browser.NewTab(t)
+	b := newTab(t)
 	// Only the contrast depends on the theme. Each check begins in the theme in which the last one ended.
 	themes := []string{"light", "dark"}
 	b.Theme(themes[0])
@@ -325,7 +325,7 @@ func TestPageIsAccessible(t *testing.T) {
 func TestPageLayoutIsStable(t *testing.T) {
 	// Not parallel: layout shifts depend on how fast the page loads.
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.OnLoad(`window.shifts = 0; window.moved = ''; new PerformanceObserver((l) => { for (const e of l.getEntries()) if (!e.hadRecentInput) { window.shifts += e.value; for (const s of e.sources) window.moved += ' ' + (s.node?.className || s.node?.nodeName) + ':' + s.previousRect.y + '>' + s.currentRect.y; } }).observe({type: 'layout-shift', buffered: true});`)
 	for _, width := range []int64{1280, 390} {
 		b.Size(width, map[int64]int64{1280: 800, 390: 844}[width])
@@ -354,8 +354,8 @@ func TestPageLayoutIsStable(t *testing.T) {
 func TestPageFits(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 5)
-	f.event("Node", "n3", "Warning", "BackOff", "exited unexpectedly (4 times in a row); restarting in 8s", -time.Hour) // dated in the future, so it stays the latest event
-	b := browser.NewTab(t)
+	f.event("Node", "n3", "Warning", "BackOff", "exited unexpectedly (4 times in a row); restarting in 8s", 0)
+	b := newTab(t)
 	b.Open(f.server.URL + "/")
 	for _, width := range []int64{1280, 390} {
 		height := map[int64]int64{1280: 800, 390: 844}[width]
@@ -401,7 +401,7 @@ func TestPageFits(t *testing.T) {
 func TestPageWorksByKeyboard(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/")
 	b.Await("the cluster is drawn", "document.querySelectorAll('.picture .card').length === 3")
 	for _, step := range []struct{ keys, hash string }{
@@ -430,12 +430,18 @@ func TestPageWorksByKeyboard(t *testing.T) {
 	b.Await("Escape closes them", "!document.querySelector('dialog[open]')")
 }
 
+// nextSecond is an expression that resolves when the page has been drawn again for a new second.
+const nextSecond = `import(document.querySelector('script[type=module]').src.replace('app.js', 'data/objects.js')).then(({second}) => new Promise((done) => {
+	const first = second.peek();
+	second.subscribe((n) => n > first && requestAnimationFrame(() => done()));
+}))`
+
 // The page shows a banner while it has no connection to the controller. Once it has reconnected, it
 // shows the changes that happened while it was offline.
 func TestPageShowsALostConnection(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/")
 	b.AwaitText(".conn", "Live")
 	b.AwaitText(".groups tbody tr:first-child", "120330")
@@ -455,13 +461,10 @@ func TestPageShowsALostConnection(t *testing.T) {
 	for _, v := range b.Axe(false) {
 		t.Errorf("%s (%s): %s\n\t%s", v.ID, v.Impact, v.Help, strings.Join(v.Nodes, "\n\t"))
 	}
-	turn := "Number(document.querySelector('.banner .num[aria-hidden]')?.textContent.match(/\\d+/) ?? 0)"
-	for range 2 { // let time pass: wait for two ticks of the countdown
-		before := browser.Ask[int](b, turn)
-		b.Await("the countdown continues", fmt.Sprintf("%s !== %d", turn, before))
-	}
-	if now := browser.Ask[string](b, "document.querySelector('.nodes .sub').textContent"); now != up {
-		t.Errorf("it was %s, and became %s", up, now)
+	b.Advance(time.Hour)
+	browser.Ask[chromedp.Void](b, nextSecond)
+	if later := browser.Ask[string](b, "document.querySelector('.nodes .sub').textContent"); later != up {
+		t.Errorf("it was %s, and became %s", up, later)
 	}
 	f.mu.Lock()
 	f.nodes[2]["status"].(object)["phase"] = "Stopped"
@@ -485,7 +488,7 @@ func TestPageTimelineShowsTheCrashOnTop(t *testing.T) {
 	for i, reason := range []string{"Killing", "Exited", "BackOff", "Starting", "Started", "Ready"} {
 		f.event("Node", "n2", map[bool]string{true: "Warning", false: "Normal"}[i < 3], reason, "it happened", time.Minute-time.Duration(i)*100*time.Millisecond)
 	}
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/timeline")
 	b.Await("all are on the axis", "document.querySelectorAll('.lanes .mark').length === 6")
 	const top = `(() => { const r = document.querySelector('.lanes .mark[aria-label*="Started"]').getBoundingClientRect();
@@ -500,7 +503,7 @@ func TestPageTimelineShowsTheCrashOnTop(t *testing.T) {
 func TestPageTimelineKeepsItsShapeAfterABurst(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := browser.NewTab(t)
+	b := newTab(t)
 	b.Open(f.server.URL + "/#/timeline")
 	// height is a JavaScript expression for the height of the throughput line near the right edge
 	// of the chart, as a fraction of the chart's height.
