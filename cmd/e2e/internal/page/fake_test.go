@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/cmd/e2e/internal/browser"
 	"github.com/wiber/wiber/cmd/e2e/internal/patience"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -363,9 +364,8 @@ func (f *fakeController) watch(w http.ResponseWriter, r *http.Request, kind stri
 	for _, item := range items {
 		frames = append(frames, encode(object{"type": "ADDED", "object": item}))
 	}
-	f.mu.Unlock()
 	frames = append(frames, encode(object{"type": "BOOKMARK", "object": object{"metadata": object{"resourceVersion": "1"}}}))
-	f.serve(w, r, kind, frames...)
+	f.serveAndUnlock(w, r, kind, frames)
 }
 
 func encode(v any) string {
@@ -406,16 +406,33 @@ func (f *fakeController) setDown(down bool) {
 	}
 }
 
+// retryNow ends an outage and presses the banner's button. The controller responds only afterwards,
+// because an automatic retry would otherwise remove the button.
+func (f *fakeController) retryNow(b *browser.Tab) {
+	b.T.Helper()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.down = false
+	b.Press("Retry now")
+}
+
 // serve upgrades a request to a WebSocket, sends the frames, and keeps the socket open until the
 // client closes it.
 func (f *fakeController) serve(w http.ResponseWriter, r *http.Request, kind string, frames ...string) {
+	f.mu.Lock()
+	f.serveAndUnlock(w, r, kind, frames)
+}
+
+// serveAndUnlock is serve for a caller that holds f.mu. The lock is released only when the socket is
+// registered, so that the page misses nothing that is sent after the frames or the handshake.
+func (f *fakeController) serveAndUnlock(w http.ResponseWriter, r *http.Request, kind string, frames []string) {
 	s, reader, err := upgrade(w, r)
 	if err != nil {
+		f.mu.Unlock()
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
 	defer s.conn.Close()
-	f.mu.Lock()
 	for _, frame := range frames {
 		s.write(frame)
 	}

@@ -292,7 +292,9 @@ func TestPageTopicRates(t *testing.T) {
 	b.Await("it does not grow", "document.querySelector('.topiclist tbody td:nth-child(3)')?.textContent === '0'")
 	f.grow(500)
 	b.AwaitText(".topiclist tbody tr", "680")
-	b.Await("it grew", "Number.parseFloat(document.querySelector('.topiclist tbody td:nth-child(3)').textContent) > 0")
+	f.keepGrowing(100)
+	b.Await("it grows", "Number.parseFloat(document.querySelector('.topiclist tbody td:nth-child(3)').textContent) > 0")
+	f.keepGrowing(0)
 	b.Await("it is quiet again", "document.querySelector('.topiclist tbody td:nth-child(3)').textContent === '0'")
 }
 

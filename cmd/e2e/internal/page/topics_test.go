@@ -515,8 +515,11 @@ func TestPageHistoryHasAddresses(t *testing.T) {
 	b.Open(browser.Ask[string](b, "location.href"))
 	b.AwaitText(".foot", "offsets 80 – 129")
 	clickRow(b, `"order":100`)
+	// The button says "Copied" only for two seconds, so the page itself watches for that.
+	browser.Ask[chromedp.Void](b, `new MutationObserver(() => (window.confirmed ||= [...document.querySelectorAll('.copy')].some((e) => e.textContent === 'Copied')))
+		.observe(document.body, {subtree: true, childList: true, characterData: true})`)
 	b.Press("Copy link")
-	b.AwaitText(".copy", "Copied")
+	b.Await("the button confirms it", "window.confirmed")
 	b.Open(browser.Ask[string](b, "window.copied"))
 	b.AwaitText(".detail pre", `"order": 100`)
 	b.Show("#/topics")

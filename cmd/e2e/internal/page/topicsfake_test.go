@@ -22,6 +22,7 @@ import (
 type fakeTopics struct {
 	partitions int                           // number of partitions of the topic orders
 	others     map[string]int                // number of partitions of each other topic
+	growth     int                           // number of messages that orders gains before each listing of the topics
 	leaderless bool                          // if true, no partition has a leader, and reads hang
 	settings   map[string]v1alpha1.TopicSpec // specs by topic name; unlisted topics have the defaults
 	version    int                           // resource version, shared by all topics
@@ -76,6 +77,14 @@ func (f *fakeController) grow(n int) {
 	}
 }
 
+// keepGrowing adds n messages before each listing of the topics, so that the page shows a rate until
+// it is called with 0.
+func (f *fakeController) keepGrowing(n int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.growth = n
+}
+
 // arrive adds a message to the topic orders, and sends it to the subscriptions. The message's
 // timestamp is the current time minus ago.
 func (f *fakeController) arrive(ago time.Duration, value string) {
@@ -110,6 +119,9 @@ func (f *fakeController) routeTopics(mux *http.ServeMux) {
 	mux.HandleFunc("GET /topics", func(w http.ResponseWriter, _ *http.Request) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
+		for range f.growth {
+			f.add(0, now, "more")
+		}
 		next := make([]int, f.partitions)
 		for _, m := range f.messages {
 			next[m["partition"].(int)]++

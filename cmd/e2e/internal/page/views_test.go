@@ -471,8 +471,7 @@ func TestPageShowsALostConnection(t *testing.T) {
 	f.nodes[2]["status"].(object)["pid"] = 0
 	f.nodes[2]["spec"].(object)["stopped"] = true
 	f.mu.Unlock()
-	f.setDown(false)
-	b.Press("Retry now")
+	f.retryNow(b)
 	b.Await("the banner goes", "!document.querySelector('.banner')")
 	b.AwaitText(".conn", "Live")
 	b.AwaitText(".nodes li:nth-child(3)", "Stopped")
