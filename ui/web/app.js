@@ -2,6 +2,7 @@
 // lib/ has shared code. Start reading here.
 import { effect, html, render } from './lib/html.js';
 import { go, route, to } from './lib/router.js';
+import { limited } from './data/api.js';
 import { cluster, clusters, loaded, nodes, wanted } from './data/objects.js';
 import { Banner, Header, LoadingView, turnTheme } from './views/frame.js';
 import { Dialogs, help } from './views/dialog.js';
@@ -44,7 +45,8 @@ function View() {
 }
 
 function App() {
-  return html`<a class="skip" href="#main" onClick=${skip}>Skip to content</a><${Header} /><main id="main" tabindex="-1"><${View} /></main><${Banner} /><${Dialogs} />`;
+  return html`<a class="skip" href="#main" onClick=${skip}>Skip to content</a><${Header} /><main id="main" tabindex="-1"><${View} /></main>
+    ${!limited && cluster.value?.spec.allowFaults && html`<${Later} view="faults" quiet />`}<${Banner} /><${Dialogs} />`;
 }
 
 // skip handles the "Skip to content" link. Following the link to #main would change the URL

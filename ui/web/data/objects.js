@@ -68,6 +68,9 @@ export const quorum = computed(() => {
   return { voters, majority: Math.floor(voters / 2) + 1, up: [...staying.filter(isReady), ...leaving].map((n) => n.metadata.name) };
 });
 
+/** The actions of each node's faults, such as "Partition, SlowDisk". data/faults.js fills it. */
+export const faultsOn = signal(new Map());
+
 // second changes each second while the page is visible. Views read it so that their ages and
 // countdowns are drawn again.
 export const second = signal(0);

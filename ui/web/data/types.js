@@ -7,12 +7,12 @@
  * @typedef {{port: number, peerPort: number, httpPort: number, kafkaPort: number, kafkaInternalPort?: number}} Ports
  * @typedef {Ports & {id: string, host: string, kafkaAdvertise?: string, stopped?: boolean}} NodeSpec
  * @typedef {{state: 'joining' | 'leaving' | 'unlisted', percent?: number, waiting?: string}} Membership
- * @typedef {{phase?: string, reason?: string, pid?: number, version?: string, program?: string, revision?: number, outdated?: boolean, leaderOf?: string[], ports?: Ports, membership?: Membership, conditions?: Condition[]}} NodeStatus
+ * @typedef {{phase?: string, reason?: string, pid?: number, elsewhere?: boolean, version?: string, program?: string, revision?: number, outdated?: boolean, leaderOf?: string[], ports?: Ports, membership?: Membership, conditions?: Condition[]}} NodeStatus
  * @typedef {{metadata: Metadata, spec: NodeSpec, status?: NodeStatus}} Node
  * @typedef {{revision: number, phase: string, updated: number, total: number, node?: string, paused?: boolean, message?: string}} RolloutStatus
  * @typedef {{revision: number, creationTimestamp: string, cause: string, version?: string}} Revision
  * @typedef {{observedGeneration?: number, conditions?: Condition[], rollout?: RolloutStatus}} ClusterStatus
- * @typedef {{metadata: Metadata, spec: {nodes?: NodeSpec[], nodeTemplate?: object, shards: number, replicationFactor?: number, dataRoot: string}, status?: ClusterStatus}} Cluster
+ * @typedef {{metadata: Metadata, spec: {nodes?: NodeSpec[], nodeTemplate?: object, shards: number, replicationFactor?: number, allowFaults?: boolean, dataRoot: string}, status?: ClusterStatus}} Cluster
  * @typedef {{cpu?: number, memoryBytes?: number, messagesPerSecond?: number, publishMicros?: {p99: number}}} Load
  */
 
@@ -21,6 +21,11 @@
  * @typedef {{lag: number, lagUnknown?: boolean, members: {id: string}[], partitions: GroupPartition[]}} GroupStatus
  * @typedef {{metadata: Metadata, status: GroupStatus}} Group
  * @typedef {{offsets: {topic: string, partition: number, old?: number, new: number, lag: number}[]}} GroupReset
+ */
+
+/**
+ * @typedef {{action: string, nodes?: string[], leaderOf?: string, duration?: string, peers?: string[], oneWay?: boolean, delay?: string, request?: string, topic?: string, count?: number, error?: string}} FaultSpec
+ * @typedef {{metadata: Metadata, spec: FaultSpec, status?: {phase?: string, nodes?: string[], endsAt?: string, hits?: number, message?: string}}} Fault
  */
 
 /**

@@ -17,7 +17,7 @@ const looks = {
 // look returns [sign, tone] of a node. A node that a user holds down has the same tone as one that
 // has crashed, because its spec says that it should run.
 export function look(node) {
-  if (isHeld(node)) return ['■', 'bad'];
+  if (isHeld(node) || isKilled(node)) return ['■', 'bad'];
   if (isHalted(node)) return looks.CrashLoopBackOff;
   if (isHung(node)) return ['▲', 'bad'];
   if (isMoving(node)) return [membership(node) === 'joining' ? '+' : '−', 'busy'];
@@ -28,8 +28,15 @@ export function look(node) {
 // isHeld: a hold keeps the node down.
 export const isHeld = (node) => node.status?.phase === 'Stopped' && !node.spec?.stopped && /^held/i.test(node.status?.reason || '');
 
+/**
+ * Reports whether a Kill fault keeps a node down.
+ * @param {import('../data/types.js').Node} node
+ * @returns {boolean}
+ */
+const isKilled = (node) => node.status?.phase === 'Stopped' && node.status.reason === 'Fault';
+
 // isHalted: it exited, and is not restarted until a user starts it.
-export const isHalted = (node) => node.status?.phase === 'Stopped' && !node.spec?.stopped && !!node.status.reason && !isHeld(node);
+export const isHalted = (node) => node.status?.phase === 'Stopped' && !node.spec?.stopped && !!node.status.reason && !isHeld(node) && !isKilled(node);
 
 // isUnready: its process is running, but does not serve requests.
 const isUnready = (node) => node.status?.phase === 'Running' && ready(node)?.status === 'False';
@@ -64,7 +71,7 @@ export function words(node) {
   const { phase = 'Pending', nextStart } = node.status || {};
   if (phase === 'Restarting' && nextStart) return `Restarting in ${until(Date.parse(nextStart))}`;
   if (phase === 'CrashLoopBackOff') return nextStart ? `Down, next start in ${until(Date.parse(nextStart))}` : 'Down, waiting';
-  if (isHalted(node)) return 'Down';
+  if (isHalted(node) || isKilled(node)) return 'Down';
   if (isHung(node)) return 'Hung';
   if (isMoving(node)) return membership(node) === 'joining' ? `Joining ${node.status.membership.percent ?? 0}%` : 'Leaving';
   if (isUnready(node)) return 'Not ready';
@@ -83,7 +90,7 @@ export function reason(node) {
 function cause(node) {
   const { phase, reason } = node.status || {};
   if (isUnready(node) || isHung(node)) return ready(node).message || ready(node).reason;
-  return reason && phase !== 'Running' && !isHeld(node) ? reason : '';
+  return reason && phase !== 'Running' && !isHeld(node) ? (isKilled(node) ? 'killed by a fault' : reason) : '';
 }
 
 export function Phase({ node }) {

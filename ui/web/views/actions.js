@@ -4,7 +4,7 @@ import { effect, html, signal } from '../lib/html.js';
 import { act, cluster, clusterName, live, quorum, startAll, stopAll } from '../data/objects.js';
 import { isHalted, isHeld } from '../lib/phase.js';
 import { mayScale, readOnly } from '../data/api.js';
-import { changeNodes, confirm } from './dialog.js';
+import { changeNodes, chooseFault, confirm } from './dialog.js';
 
 export const notNow = 'Unavailable while the controller does not respond'; // why a button is disabled
 
@@ -95,6 +95,7 @@ export function Actions({ node, all = false }) {
     ${!down && !elsewhere && all && button('hold', 'Hold down', 'Kill the node and keep it down until you start it', 'danger')}
     ${!down && button('restart', 'Restart', 'Drain, stop and start the node, if the cluster keeps its quorum')}
     ${all && isListed(id) && !(down && node.spec?.stopped) && button('stop', 'Stop', 'Drain and stop the node until you start it')}
+    <button class="small inject" disabled=${!live.value} title=${live.value ? undefined : notNow} aria-label="Fault… ${id}" onClick=${() => chooseFault(id)}>Fault…</button>
   </span>`;
 }
 

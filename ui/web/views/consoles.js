@@ -7,7 +7,7 @@ import { pattern, pieces } from '../lib/lines.js';
 import { Phase, reason } from '../lib/phase.js';
 import { go, to } from '../lib/router.js';
 import { Output } from '../data/logs.js';
-import { asOf, second } from '../data/objects.js';
+import { asOf, faultsOn, second } from '../data/objects.js';
 import { doubtsAbout, statuses } from '../data/status.js';
 import { Actions, AllActions, Refusal } from './actions.js';
 
@@ -145,6 +145,7 @@ function Head({ node, leads }) {
   second.value;
   const id = node.metadata.name;
   const s = node.status || {};
+  const fault = faultsOn.value.get(id);
   const doubts = s.pid ? doubtsAbout(id, statuses.value) : [];
   // If the consoles are paused because the user has scrolled, a click on an action resumes them, so
   // that the user sees the action's effect.
@@ -154,7 +155,7 @@ function Head({ node, leads }) {
       <${Phase} node=${node} />
       <${Actions} node=${node} />
     </div>
-    <p class="sub num">${reason(node) || (doubts.length > 0 && html`<span class="tone-bad">▲ ${doubts.join(', ')}</span>`)
+    <p class="sub num">${fault && html`<b class="fault">↯ ${fault}</b> `}${reason(node) || (doubts.length > 0 && html`<span class="tone-bad">▲ ${doubts.join(', ')}</span>`)
       || html`${s.pid ? html`<${Death} last=${s.lastTermination} />${leads.length > 0 && html`leads <b class="lead">${leads.map((g) => (g.id === 'catalogue' ? 'C' : g.id)).join(' ')}</b> · `}up ${since(s.startedAt)} · ` : ''}restarts ${count(s.restarts || 0)}`}</p>
     <${Refusal} id=${id} />`;
 }

@@ -16,16 +16,18 @@ const helping = signal(false);
 // help opens the list of shortcuts.
 export const help = () => load('help').then(() => (helping.value = true));
 
-const explaining = signal(null); // {kind, name}
-const changing = signal(null); // {remove, name}
-addEventListener('hashchange', () => (explaining.value = changing.value = null)); // both have links
+// opened has the properties of the dialog about a node or a shard, and its name in later.js as view.
+const opened = signal(null);
+const close = () => (opened.value = null);
+const open = (view, props) => load(view).then(() => (opened.value = { view, ...props }));
+addEventListener('hashchange', close); // these dialogs have links
 
 /**
  * Opens the explanation of a node or a shard.
  * @param {'nodes' | 'shards'} kind
  * @param {string} name
  */
-export const explain = (kind, name) => load('why').then(() => (explaining.value = { kind, name }));
+export const explain = (kind, name) => open('why', { kind, name });
 
 /**
  * Opens the dialog that adds or removes a node. It also loads the view of the progress, which a quick
@@ -33,7 +35,13 @@ export const explain = (kind, name) => load('why').then(() => (explaining.value 
  * @param {boolean} remove
  * @param {string} [name]
  */
-export const changeNodes = (remove, name) => Promise.all([load('nodeforms'), load('scaling')]).then(() => (changing.value = { remove, name }));
+export const changeNodes = (remove, name) => load('scaling').then(() => open('nodeforms', { remove, name }));
+
+/**
+ * Opens the fault menu of a node.
+ * @param {string} id
+ */
+export const chooseFault = (id) => open('faultform', { id });
 
 // Dialog is open while it is rendered.
 export function Dialog({ label, onClose, children }) {
@@ -63,6 +71,5 @@ function Question({ q }) {
 
 export function Dialogs() {
   return html`${question.value && html`<${Question} q=${question.value} />`}${helping.value && html`<${Later} view="help" close=${() => (helping.value = false)} />`}
-    ${explaining.value && html`<${Later} view="why" ...${explaining.value} close=${() => (explaining.value = null)} />`}
-    ${changing.value && html`<${Later} view="nodeforms" ...${changing.value} close=${() => (changing.value = null)} />`}`;
+    ${opened.value && html`<${Later} key=${opened.value.view} ...${opened.value} close=${close} />`}`;
 }

@@ -18,6 +18,8 @@ const modules = {
   why: () => import('./why.js').then((m) => m.WhyDialog),
   scaling: () => import('./scaling.js').then((m) => m.Scaling),
   nodeforms: () => import('./nodeforms.js').then((m) => m.NodeDialog),
+  faults: () => import('./faults.js').then((m) => m.Faults),
+  faultform: () => import('./faultform.js').then((m) => m.FaultDialog),
 };
 const loaded = signal({}); // name -> {component} or {error}
 

@@ -3,7 +3,7 @@ import { html, useEffect } from '../lib/html.js';
 import { age, bytes, clockTime, count, groupName, micros, since } from '../lib/format.js';
 import { isKnown, Phase, reason } from '../lib/phase.js';
 import { route, to } from '../lib/router.js';
-import { asOf, cluster, nodes, second } from '../data/objects.js';
+import { asOf, cluster, faultsOn, nodes, second } from '../data/objects.js';
 import { events } from '../data/events.js';
 import { groupsOf, pollStatuses, statuses } from '../data/status.js';
 import { Actions, Refusal, ScaleButton } from './actions.js';
@@ -33,6 +33,7 @@ export function NodeView({ name: id }) {
     <header class="nodehead">
       <h1>${id}</h1>
       <span role="status"><${Phase} node=${node} />${asOf.value !== null && html`<span class="hint num">as of ${clockTime(asOf.value)}</span>`}</span>
+      ${faultsOn.value.has(id) && html`<b class="fault">↯ ${faultsOn.value.get(id)}</b>`}
       <span class="actions"><${Actions} node=${node} all /><${ScaleButton} remove name=${id} /><button class="small" onClick=${() => explain('nodes', id)}>Why?</button><${ManifestButton} kind="nodes" name=${id} /></span>
     </header>
     <${Refusal} id=${id} />

@@ -5,7 +5,7 @@ import { bytes, count, groupName, micros, rate } from '../lib/format.js';
 import { isKnown, look, words } from '../lib/phase.js';
 import { to } from '../lib/router.js';
 import { mayScale } from '../data/api.js';
-import { clusterName } from '../data/objects.js';
+import { clusterName, faultsOn } from '../data/objects.js';
 import { follow, samples } from '../data/throughput.js';
 import { ScaleButton } from './actions.js';
 
@@ -128,7 +128,8 @@ function Card({ node, x, y, w, h, groups, status }) {
   const clock = status?.clock;
   const says = words(node);
   const lag = isKnown(node) ? count(s.lag || 0) : '–';
-  const label = `${id}: ${says}${leads.length ? `, leads ${leads.map(groupName).join(', ')}` : ''}${isKnown(node) ? `, lag ${lag}` : ''}`;
+  const fault = faultsOn.value.get(id);
+  const label = `${id}: ${says}${fault ? `, fault ${fault}` : ''}${leads.length ? `, leads ${leads.map(groupName).join(', ')}` : ''}${isKnown(node) ? `, lag ${lag}` : ''}`;
   const room = Math.floor((w - (tiny ? 36 : 96)) / 9); // maximum characters of the name
   const cut = Math.floor((w - 40 - 9 * Math.min(room, id.length)) / 6.6); // maximum characters of the state
   return html`<g class="card tone-${tone}">
@@ -140,7 +141,8 @@ function Card({ node, x, y, w, h, groups, status }) {
     <${Cells} x=${x + 12} y=${y + (h < 60 ? 28 : small ? 31 : 34)} w=${w - 24} h=${h < 60 ? 14 : big ? 26 : 20} groups=${groups} leads=${leads} />
     ${!small && html`<text x=${x + 12} y=${y + 70 + low} class="num">lag ${lag}</text>`}
     ${!small && html`<text x=${x + 12} y=${y + 86 + low} class="num dim">${!isKnown(node) ? `restarts ${count(s.restarts || 0)}` : clock ? (w < 170 ? clockWords(clock).replace('clock ', '') : clockWords(clock)) : ''}</text>`}
-    ${small && !tiny && html`<text x=${x + 12} y=${y + 67} class="num">lag ${lag}</text>`}</g>
+    ${small && !tiny && html`<text x=${x + 12} y=${y + 67} class="num">lag ${lag}</text>`}
+    ${fault && html`<text x=${x + w - 12} y=${y + (tiny ? 22 : small ? 67 : 70 + low)} text-anchor="end" class="fault">↯ ${w > 150 ? fault.replace(/,.*/, ' …') : ''}</text>`}</g>
   </g>`;
 }
 

@@ -43,6 +43,7 @@ type fakeController struct {
 	nodes    []object
 	statuses map[string]object // each node's /v1/status, by "cluster/node"
 	events   []object
+	faults   []object
 	outputs  map[string]string   // the log of each node's current process, by "cluster/node"
 	before   map[string][]string // the logs of each node's earlier processes, newest first, by "cluster/node"
 	hanging  string              // the "cluster/node" whose status requests get no response; empty for none
@@ -313,6 +314,7 @@ func (f *fakeController) routes(page http.Handler) http.Handler {
 	})
 	f.routeTopics(mux)
 	f.routeGroups(mux)
+	f.routeFaults(mux)
 	f.routeOperator(mux)
 	mux.HandleFunc("POST /apis/wiber.dev/v1alpha1/clusters/{name}/scale", f.scale)
 	mux.HandleFunc("POST /cluster/node/{id}/{what}", func(w http.ResponseWriter, r *http.Request) {
@@ -349,7 +351,7 @@ func answerJSON(w http.ResponseWriter, v any) {
 // request to find out why a WebSocket has failed.
 func (f *fakeController) watch(w http.ResponseWriter, r *http.Request, kind string) {
 	f.mu.Lock()
-	items := map[string][]object{"nodes": f.nodes, "events": f.events}[kind]
+	items := map[string][]object{"nodes": f.nodes, "events": f.events, "faults": f.faults}[kind]
 	if kind == "clusters" {
 		for _, name := range f.clusters {
 			items = append(items, f.cluster(name))

@@ -183,7 +183,7 @@ func TestPageFollowsNodesThatComeAndGo(t *testing.T) {
 		t.Error("a long name does not stay in its cell")
 	}
 	b.Show("#/node/n5")
-	b.Await("a leaving node cannot be stopped or removed", "document.querySelector('.nodehead > .actions')?.textContent === 'KillHold downRestartWhy?Manifest'")
+	b.Await("a leaving node cannot be stopped or removed", "document.querySelector('.nodehead > .actions')?.textContent === 'KillHold downRestartFault…Why?Manifest'")
 
 	f.dropLastNode()
 	f.setScaling(0, "", "")

@@ -37,7 +37,7 @@ func TestPageHeldNode(t *testing.T) {
 	b.AwaitText(".nodehead .phase", "Held down for 119m")
 	f.change(1, held(nil))
 	b.Await("it is held without an end", "document.querySelector('.nodehead .phase').textContent.endsWith('Held down')")
-	if got := browser.Ask[string](b, "[...document.querySelectorAll('.nodehead button')].map((e) => e.textContent).join()"); got != "Start,Stop,Remove…,Why?,Manifest" {
+	if got := browser.Ask[string](b, "[...document.querySelectorAll('.nodehead button')].map((e) => e.textContent).join()"); got != "Start,Stop,Fault…,Remove…,Why?,Manifest" {
 		t.Errorf("the buttons are %s", got)
 	}
 
