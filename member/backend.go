@@ -118,6 +118,9 @@ const maxReadyLag = 1000
 
 // NotReady implements backend.Node.
 func (b nodeBackend) NotReady() (reasons []string) {
+	if b.n.faults.Paused() {
+		return []string{"the node is paused by a fault"}
+	}
 	if b.Engine == nil {
 		return b.n.notJoined()
 	}

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/wiber/wiber/config/dataroot"
+	"github.com/wiber/wiber/member/internal/fault"
 	"github.com/wiber/wiber/member/internal/storage"
 	"github.com/wiber/wiber/member/internal/watchdog"
 	"github.com/wiber/wiber/raftnode/vfs"
@@ -233,7 +234,7 @@ func (f *Folder) OpenLog(o wal.Options) (*wal.WAL, error) {
 	o.Dir = f.path("log")
 	o.Start = uint64(f.Identity().Start)
 	o.Begun = func(segment uint64) error { return f.meta.Update(map[string]any{segmentKey: segment}) }
-	if disk, ok := watchdog.Unwrap(f.fs.FS).(vfs.OS); ok && !o.ReadOnly {
+	if disk, ok := fault.Unwrap(watchdog.Unwrap(f.fs.FS)).(vfs.OS); ok && !o.ReadOnly {
 		// The log allocates each segment in advance, so that a full disk cannot fail a write to it.
 		// That works only if the file is overwritten in place.
 		if err := f.fs.MkdirAll(o.Dir); err != nil {

@@ -31,7 +31,7 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 			if !ok || n.gossipCut() {
 				return nil // gossip treats this like a lost packet
 			}
-			return n.packets.send(payload, to)
+			return n.sendPacket(node, payload, to)
 		},
 		Dial: func(addr string, timeout time.Duration) (net.Conn, error) {
 			if n.gossipCut() {
@@ -41,6 +41,9 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 			defer cancel()
 			for _, s := range n.peers(e.layout()) {
 				if peerAddr(s) == addr {
+					if err := n.beforeDial(ctx, s.ID); err != nil {
+						return nil, err
+					}
 					return dialPeer(ctx, n.o.Key, &net.Dialer{LocalAddr: local}, peerAddr(n.resolver.current(s)))
 				}
 			}
@@ -53,7 +56,7 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 		return
 	}
 	n.packets.handle(gossip.FirstByte, func(p packet) {
-		if !n.gossipCut() {
+		if !n.gossipCut() && !n.faults.Paused() {
 			g.Packet(p.payload, p.from)
 		}
 	})

@@ -180,7 +180,11 @@ func (n *node) contacts() (contacts []contact, self PeerInfo) {
 
 // ask exchanges PeerInfo with a peer.
 func (n *node) ask(ctx context.Context, c contact, self PeerInfo, responses chan<- response) {
-	info, err := askPeer(ctx, n.o.Key, &net.Dialer{LocalAddr: localAddr(n.self.Host)}, c.addr, self)
+	var info PeerInfo
+	err := n.beforeDial(ctx, c.name)
+	if err == nil {
+		info, err = askPeer(ctx, n.o.Key, &net.Dialer{LocalAddr: localAddr(n.self.Host)}, c.addr, self)
+	}
 	select {
 	case responses <- response{c, info, err}:
 	case <-ctx.Done():

@@ -74,6 +74,7 @@ func (n *node) requestExit(reason string, force bool) {
 	}
 	x.once.Do(func() {
 		x.reason, x.since = cmp.Or(reason, "requested over HTTP"), n.clock.Mono()
+		n.faults.heal()
 		close(x.requested)
 	})
 }

@@ -113,7 +113,7 @@ func (n *node) openLinks(e *Engine) error {
 	}
 	// Use the address of the open port, because the node's host name may not resolve any more.
 	local, _, _ := net.SplitHostPort(n.ports.peer.Addr().String())
-	tcp, err := transport.NewTCP(transport.TCPOptions{
+	o := transport.TCPOptions{
 		ID: e.id, Cluster: id.Member.ClusterID, Incarnation: uint64(id.Start), Peers: peers, Names: names,
 		LocalHost: local, Key: n.o.Key, Receiver: n.receiver(e), Logger: n.log, QueueBytes: e.limits().link,
 		PlannedPort: func(node uint64) int { return n.o.plannedPort(e.nodeName(node)) },
@@ -121,7 +121,11 @@ func (n *node) openLinks(e *Engine) error {
 			peer, known := e.layout().Node(node)
 			return !known || peer.State != topics.NodeMember || !e.self().State.Wanted()
 		},
-	})
+	}
+	if n.faults.Hooks != nil {
+		o.Faults = n.faults.Hooks
+	}
+	tcp, err := transport.NewTCP(o)
 	if err != nil {
 		return err
 	}

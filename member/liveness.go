@@ -18,6 +18,9 @@ func (n *node) watchLoop(ctx context.Context) {
 			return
 		case <-ticker.C():
 		}
+		if n.faults.Stalls() {
+			continue // the watchdog counts time in checks
+		}
 		hang := n.watchdog.Check(n.o.livenessTimeout())
 		switch {
 		case hang != "" && !hung:

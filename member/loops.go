@@ -90,6 +90,9 @@ func (n *node) raftLoop(ctx context.Context, e *Engine, appendc chan<- []wal.Rec
 			// requests into one message to the leader.
 			runtime.Gosched()
 		}
+		if n.faults.AwaitResume(ctx) != nil {
+			return nil
+		}
 		steps.Begin()
 		// Process the ticks before the inbox. A call from the inbox may start a timeout, and ticks
 		// that were due earlier must not count towards it.

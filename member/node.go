@@ -134,6 +134,7 @@ type node struct {
 	exit     *exit
 	resolver *resolver
 	watchdog watchdog.Watchdog
+	faults   faults
 
 	boot struct {
 		mu   sync.Mutex // guards the fields below
@@ -188,6 +189,7 @@ func runOnce(ctx context.Context, o Options) (again bool, err error) {
 		return false, err
 	}
 	defer release()
+	defer n.faults.heal()
 	if err := n.awaitAddress(ctx, n.listen); errors.Is(err, errDrained) {
 		return false, nil
 	} else if err != nil {
@@ -270,14 +272,14 @@ func open(o Options) (n *node, release func(), err error) {
 		tick: time.Duration(o.Cluster.Spec.ElectionTimeout) / group.ElectionTicks, guard: newGuard(o),
 		inbox: newInbox(), settlec: make(chan struct{}, 1), links: newLinks(),
 		layoutc: make(chan struct{}, 1), removedc: make(chan error, 1),
-		exit: newExit(o), resolver: newResolver(o.Clock),
+		exit: newExit(o), resolver: newResolver(o.Clock), faults: newFaults(o),
 	}
 	n.start = n.wall()
 	var fsys vfs.FS = vfs.Under(root)
 	if o.embedded != nil {
 		fsys = o.embedded.FS(fsys)
 	}
-	fsys = n.watchdog.FS(fsys)
+	fsys = n.watchdog.FS(n.faults.FS(fsys))
 	if err := fsys.SyncDir(root.Name()); err != nil {
 		return nil, nil, fmt.Errorf("data root: %w", err)
 	}
@@ -354,6 +356,7 @@ func (n *node) run(ctx context.Context) (err error) {
 			n.requestExit("the process was asked to exit", n.o.forceExit)
 		}
 	})()
+	context.AfterFunc(hard, n.faults.stop)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cut(nil)
@@ -367,7 +370,7 @@ func (n *node) run(ctx context.Context) (err error) {
 
 	wg.Go(func() { n.watchLoop(hard) })
 	limited := loglimit.New(n.log) // rate-limited, for log lines that any client can cause
-	peers := &peerPort{ln: n.ports.peer, key: n.o.Key, clock: n.clock, reply: n.reply, warn: limited.Warn,
+	peers := &peerPort{ln: n.ports.peer, key: n.o.Key, clock: n.clock, reply: n.reply, warn: limited.Warn, faults: n.faults.Hooks,
 		gossip: n.gossipStream, recovery: n.serveRecovery, links: func(c net.Conn) { n.links.serve(hard, c) }}
 	start(func() error { return peers.serve(hard) })
 	n.packets = newPacketPort(n.ports.packets, n.clock, limited.Warn, gossip.FirstByte, timesvc.ProbeByte)

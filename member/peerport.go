@@ -14,6 +14,7 @@ import (
 
 	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/member/gossip"
+	"github.com/wiber/wiber/member/internal/fault"
 	"github.com/wiber/wiber/raftnode/transport"
 	"github.com/wiber/wiber/timesvc"
 )
@@ -44,6 +45,8 @@ type peerPort struct {
 	clock timesvc.Clock
 	reply func(PeerInfo) PeerInfo
 	warn  func(what string, args ...any) // rate-limited
+	// faults keep new connections waiting while the node is paused. They may be nil.
+	faults *fault.Hooks
 	// A handler takes ownership of the connection, and can still read its first byte.
 	recovery func(net.Conn)
 	gossip   func(net.Conn)
@@ -83,6 +86,10 @@ func (p *peerPort) serve(ctx context.Context) error {
 		transport.LimitSilence(c)
 		p.wg.Go(func() {
 			defer p.untrack(c)
+			if p.faults.AwaitResume(ctx) != nil {
+				_ = c.Close()
+				return
+			}
 			p.hand(ctx, c)
 		})
 	}

@@ -34,6 +34,9 @@ func (b nodeBackend) Recover(ctx context.Context, lost []string, accept bool) (r
 		if known, _ := b.layout().ByName(to.Name); known.Address.Host != "" {
 			to.Address = known.Address
 		}
+		if err := b.n.beforeDial(ctx, to.Name); err != nil {
+			return a, err
+		}
 		return b.n.askSurvivor(ctx, peerAddr(specOf(to.Name, to.Address)), q)
 	})
 	if err == nil && accept {

@@ -301,6 +301,8 @@ type News struct {
 	Contradicts uint64
 	// Due is set if a request has become due earlier than NextRequest said.
 	Due bool
+	// To is the number of the node that the response is for, or 0 if there is no response.
+	To uint64
 }
 
 // Receive processes a packet; at is its arrival time on Clock.Raw. If the packet needs a response,
@@ -338,6 +340,7 @@ func (r *Reference) Receive(dst, packet []byte, at time.Duration) (response []by
 		a.nonce = q.nonce
 		a.received = came
 		a.sent = max(r.localLocked(), came)
+		news.To = q.from
 		return r.codec.seal(dst, &a), news
 	}
 	k := slices.IndexFunc(p.out, func(o request) bool { return o.nonce == q.nonce })

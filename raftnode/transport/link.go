@@ -86,6 +86,9 @@ func (l *link) kick() {
 
 // dial connects and exchanges greetings.
 func (l *link) dial(ctx context.Context) (*peerConn, error) {
+	if err := l.beforeDial(ctx); err != nil {
+		return nil, fmt.Errorf("transport: connect to node %s: %w", l.t.name(l.node), err)
+	}
 	raw, addr, err := l.route.connect(ctx, &net.Dialer{LocalAddr: l.t.local, Timeout: l.t.opts.dialTimeout})
 	if err != nil {
 		return nil, fmt.Errorf("transport: connect to node %s: %w", l.t.name(l.node), err)
@@ -146,6 +149,19 @@ func (l *link) dial(ctx context.Context) (*peerConn, error) {
 	return pc, nil
 }
 
+// beforeDial waits for injected faults as long as a dial would wait for the network.
+func (l *link) beforeDial(ctx context.Context) error {
+	if l.t.opts.Faults == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, l.t.opts.dialTimeout)
+	defer cancel()
+	if l.t.opts.Faults.BeforeSend(ctx, l.t.name(l.node)) != nil {
+		return syscall.ETIMEDOUT
+	}
+	return nil
+}
+
 // secure starts TLS and checks that the peer has the same key.
 func (l *link) secure(ctx context.Context, conn net.Conn) (net.Conn, error) {
 	if l.t.opts.Key == nil {
@@ -164,6 +180,17 @@ func (l *link) secure(ctx context.Context, conn net.Conn) (net.Conn, error) {
 // send writes queued messages until the connection breaks or ctx ends. The peer sends nothing on
 // this connection, so send reads from it only to detect that it was closed.
 func (l *link) send(ctx context.Context, conn *peerConn) error {
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if faults := l.t.opts.Faults; faults != nil {
+		watcher.Go(func() { // imitates LimitSilence
+			if faults.AwaitCut(ctx, l.t.name(l.node), Silence) {
+				cancel()
+			}
+		})
+	}
 	ended := make(chan error, 1)
 	go func() {
 		var b [1]byte
@@ -173,6 +200,7 @@ func (l *link) send(ctx context.Context, conn *peerConn) error {
 		}
 		l.t.ended(conn)
 		ended <- err
+		cancel() // a write may be waiting for a fault
 	}()
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	var err error
@@ -218,6 +246,9 @@ func (l *link) flush(ctx context.Context, conn *peerConn) error {
 }
 
 func (l *link) write(ctx context.Context, conn net.Conn, b []byte) error {
+	if faults := l.t.opts.Faults; faults != nil && faults.BeforeSend(ctx, l.t.name(l.node)) != nil {
+		return syscall.ETIMEDOUT
+	}
 	ctx, cancel := context.WithTimeout(ctx, l.t.opts.writeTimeout)
 	defer cancel()
 	deadline, _ := ctx.Deadline()

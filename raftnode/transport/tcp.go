@@ -58,6 +58,8 @@ type TCPOptions struct {
 	// QueueBytes limits the size of each peer's send queue, and of the queue of messages that this
 	// node sends to itself. Messages that do not fit are dropped. Default: 32 MiB.
 	QueueBytes int
+	// Faults can delay and cut the outgoing connections. Optional.
+	Faults Faults
 
 	// Only tests set the following fields.
 
@@ -65,6 +67,15 @@ type TCPOptions struct {
 	writeTimeout           time.Duration // time limit for one write (about 1 MiB, or one larger message); default: 5 s
 	minBackoff, maxBackoff time.Duration // range of the delay after a failed dial; default: 50 ms to 500 ms
 	guestTimeout           time.Duration // how long a guest is kept without a connection, at least; default: 1 minute
+}
+
+// Faults are injected failures of the network. Peers are given by their names. The methods are called
+// concurrently, and must return when ctx ends.
+type Faults interface {
+	// BeforeSend is called before each dial and each write, which fail if it does. It may block.
+	BeforeSend(ctx context.Context, peer string) error
+	// AwaitCut returns true when the peer has been unreachable for the time silence.
+	AwaitCut(ctx context.Context, peer string, silence time.Duration) bool
 }
 
 const queueMessages = 4096 // maximum number of messages in each queue

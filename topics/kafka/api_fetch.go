@@ -82,6 +82,9 @@ func (c *conn) fetch(ctx context.Context, h header, req *kmsg.FetchRequest) erro
 	defer c.sending.Release(reserved)
 	encoded := newBuffer(f.read() + 2*h.size + 64)
 	defer encoded.free()
+	if err := c.holdResponse(ctx, resp); err != nil {
+		return err
+	}
 	encoded.bytes = appendResponse(encoded.bytes, h.correlation, resp)
 	for _, b := range f.buffers {
 		b.free()
@@ -93,7 +96,7 @@ func (c *conn) fetch(ctx context.Context, h header, req *kmsg.FetchRequest) erro
 // newFetch adds all partitions of a request to its response, without messages.
 func (c *conn) newFetch(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) *fetch {
 	f := &fetch{conn: c, maxBytes: min(max(int(req.MaxBytes), 1), maxFetchBytes)}
-	requested := map[topics.Stream]bool{}
+	requested, refusal := map[topics.Stream]bool{}, c.faults.refusal(req)
 	resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))
 	for i, want := range req.Topics {
 		t, denied := c.authorizedTopic(want.Topic)
@@ -108,6 +111,7 @@ func (c *conn) newFetch(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) *fetch
 				out.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
 			}
 			stream, err := partition(t, p.Partition)
+			err = cmp.Or(err, refusal.of(want.Topic))
 			if err == nil && requested[stream] {
 				err = errRepeated
 			}

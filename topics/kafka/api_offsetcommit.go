@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -31,8 +32,9 @@ func (c *conn) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) 
 	}
 	var allowed []kmsg.OffsetCommitRequestTopic
 	var refused []kmsg.OffsetCommitResponseTopic
+	refusal := c.faults.refusal(req)
 	for _, want := range req.Topics {
-		if failure := c.code(c.authorize(want.Topic)); failure != none {
+		if failure := c.code(cmp.Or(c.authorize(want.Topic), refusal.of(want.Topic))); failure != none {
 			refused = append(refused, refuseCommits(failure, want)...)
 		} else {
 			allowed = append(allowed, want)
@@ -40,7 +42,7 @@ func (c *conn) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) 
 	}
 	req.Topics = allowed
 	resp, ok := c.coordinate(ctx, req).(*kmsg.OffsetCommitResponse)
-	if !ok {
+	if !ok || c.holdResponse(ctx, resp) != nil {
 		return nil
 	}
 	resp.Topics = append(resp.Topics, refused...)

@@ -85,7 +85,7 @@ func (c *conn) produce(ctx context.Context, h header, req *kmsg.ProduceRequest) 
 	r.pending.Store(int32(batches) + 1)
 	r.resp.Topics = make([]kmsg.ProduceResponseTopic, len(req.Topics))
 	r.publishes = make([]publish, batches)
-	publishes := r.publishes
+	publishes, refusal := r.publishes, c.faults.refusal(req)
 	for i, want := range req.Topics {
 		out := &r.resp.Topics[i]
 		out.Topic, out.Partitions = want.Topic, make([]kmsg.ProduceResponseTopicPartition, len(want.Partitions))
@@ -95,7 +95,7 @@ func (c *conn) produce(ctx context.Context, h header, req *kmsg.ProduceRequest) 
 			out.Partitions[j].Partition = part.Partition
 			p := &publishes[0]
 			*p = publish{c: c, reply: r, out: &out.Partitions[j], key: partitionKey{want.Topic, part.Partition}}
-			if err := p.submit(ctx, req, t, part.Records); err != nil {
+			if err := p.submit(ctx, req, t, part.Records, refusal.of(want.Topic)); err != nil {
 				p.Complete(wire.Receipt{}, cmp.Or(denied, err))
 			}
 			publishes = publishes[1:]
@@ -121,8 +121,9 @@ type publish struct {
 	bytes    int
 }
 
-// submit checks a batch and passes it to the backend. t is nil if the topic does not exist.
-func (p *publish) submit(ctx context.Context, req *kmsg.ProduceRequest, t *topics.Topic, records batch.Batch) error {
+// submit checks a batch and passes it to the backend. t is nil if the topic does not exist. If
+// refusal is not nil, the batch fails with it, after firstBatches has recorded the batch.
+func (p *publish) submit(ctx context.Context, req *kmsg.ProduceRequest, t *topics.Topic, records batch.Batch, refusal error) error {
 	c := p.c
 	p.messages = 1
 	if records.Whole() {
@@ -144,6 +145,8 @@ func (p *publish) submit(ctx context.Context, req *kmsg.ProduceRequest, t *topic
 		return err
 	case t == offsetsTopic:
 		return errorf(invalidTopic, "%s is an internal topic", t.Name)
+	case refusal != nil:
+		return refusal
 	}
 	// If this node is not the leader, refuse the batch, so that the client sends it to the leader.
 	// The same applies if the term ends before the batch is in the log: by the time that this node
@@ -221,7 +224,8 @@ func refusalCode(err error) wire.Code {
 func (c *conn) writeLoop(ctx context.Context) {
 	var out []byte
 	var reserved int64
-	count := 0 // number of replies collected since the last flush
+	count := 0       // number of replies collected since the last flush
+	dropped := false // a fault has closed the connection
 	flush := func() {
 		if len(out) > 0 && c.write(out, c.requests) != nil {
 			c.nc.Close()
@@ -242,6 +246,14 @@ func (c *conn) writeLoop(ctx context.Context) {
 			case <-r.donec:
 			case <-ctx.Done(): // the connection is closed, and r.resp may still be changing
 				r = &produceReply{silent: true, reserved: r.reserved, resp: new(kmsg.ProduceResponse)}
+			}
+		}
+		if !r.silent && !dropped {
+			if hold := c.faults.beforeResponse(r.resp, r.since); hold != nil {
+				flush() // the fault does not affect earlier responses
+				if dropped = !hold(ctx); dropped {
+					c.nc.Close()
+				}
 			}
 		}
 		reserved += r.reserved

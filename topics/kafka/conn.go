@@ -249,6 +249,9 @@ func (c *conn) readFull(ctx context.Context, p []byte, budget *web.Budget) error
 // write sends p. If the caller holds memory from a budget, it passes that budget, so that a slow
 // write is given up when other connections need the memory. Otherwise budget is nil.
 func (c *conn) write(p []byte, budget *web.Budget) error {
+	if err := c.faults.awaitResume(context.Background()); err != nil {
+		return err
+	}
 	if access.IsTLS(c.nc) {
 		return c.writeTLS(p, budget)
 	}
@@ -305,6 +308,9 @@ func (c *conn) patiently(ctx context.Context, setDeadline func(time.Time) error,
 func (c *conn) handle(ctx context.Context, h header, body []byte) error {
 	defer c.arrived()
 	defer c.structs.Release()
+	if err := c.faults.awaitResume(ctx); err != nil {
+		return err
+	}
 	if h.key == kmsg.ApiVersions.Int16() && !apis[kmsg.ApiVersions].offers(h.version) {
 		c.producing.Wait()
 		return c.write(appendResponse(nil, h.correlation, versions(0, unsupportedVersion)), nil)

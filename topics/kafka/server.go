@@ -118,6 +118,7 @@ type Server struct {
 	confirmer   *confirmer
 	writers     writers
 	missing     missingFeatures
+	faults      faults
 
 	requests, arriving, sending *web.Budget
 	decoded                     *web.Budget // memory for the structs of requests and responses; see conn.reserveElements
@@ -132,6 +133,7 @@ func New(o Options) *Server {
 	s.requests, s.arriving, s.sending = o.Shared.Budgets()
 	s.decoded = web.NewBudget(int(s.requests.Total() / 4))
 	s.scramKeys = newSCRAMKeys()
+	s.faults = faultsOf(o.Backend)
 	s.confirmer = newConfirmer(o)
 	s.coordinator = NewCoordinator(CoordinatorOptions{Backend: o.Backend, Shards: o.Shards, Mono: o.Clock.Mono, Logger: s.log, InitialRebalanceDelay: o.InitialRebalanceDelay})
 	return s

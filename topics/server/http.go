@@ -31,6 +31,7 @@ const (
 // Handler returns the handler for all of a node's HTTP paths. It may be used concurrently.
 func (s *Server) Handler() http.Handler {
 	mux := s.routes()
+	routes := s.withFaults(mux)
 	return mux.Guarded(s.opts.Guard, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {
 			switch v := recover(); v {
@@ -41,7 +42,7 @@ func (s *Server) Handler() http.Handler {
 				s.fail(w, r, fmt.Errorf("panic: %v\n%s", v, debug.Stack()))
 			}
 		}()
-		mux.ServeHTTP(w, r)
+		routes.ServeHTTP(w, r)
 	}))
 }
 

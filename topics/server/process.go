@@ -4,9 +4,11 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strings"
 
 	"github.com/gorilla/websocket"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/web"
@@ -24,11 +26,11 @@ type Process interface {
 }
 
 func isProcessPath(path string) bool {
-	return path == "/v1/restart" || path == "/v1/logs" || path == "/v1/logs/incarnations"
+	return path == "/v1/restart" || path == "/v1/logs" || path == "/v1/logs/incarnations" || strings.HasPrefix(path, faultsPath)
 }
 
-// RouteProcess adds /v1/logs and /v1/restart, which work before and after Join. It must be called
-// before Serve.
+// RouteProcess adds /v1/logs, /v1/restart and /v1/faults, which work before and after Join. It must be
+// called before Serve.
 func (w *Web) RouteProcess(p Process, clock timesvc.Clock) {
 	logs := &logServer{path: p.LogFile(), clock: clock, streams: web.NewStreams(clock)}
 	w.http.RegisterOnShutdown(logs.streams.Stop) // a client that follows the log must not delay the exit
@@ -46,6 +48,10 @@ func (w *Web) RouteProcess(p Process, clock timesvc.Clock) {
 		}
 		return web.WriteJSON(w, http.StatusAccepted, map[string]string{"status": "draining"})
 	}, "start", "reason", "force"))
+	if table, ok := p.(faultTable); ok {
+		routeFaults(mux, table)
+	}
+	mux.Handle("/", access.NeedNothing, mux.NotFound)
 	w.process = mux.Guarded(w.guard, mux)
 }
 

@@ -35,6 +35,7 @@ type Server struct {
 	inside     *inside
 	metrics    *metrics
 	stamps     stampCache
+	faults     faultHooks               // nil unless the node allows faults
 	nodes      atomic.Pointer[nodeList] // never nil
 
 	sessions      atomic.Int64  // open sessions
@@ -59,6 +60,7 @@ func New(opts Options) (*Server, error) {
 		crowd:   crowd{open: make(map[*session]bool)},
 		streams: web.NewStreams(opts.Clock),
 		metrics: newMetrics(),
+		faults:  faultsOf(opts.Backend),
 
 		unfinished: web.NewBudget(opts.NodeBytes / 2),
 		large:      web.NewBudget(opts.NodeBytes),

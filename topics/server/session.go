@@ -182,7 +182,9 @@ func (s *session) serve(drain, hard context.Context) {
 	}
 	s.become(s.client) // before greet, so that loginTimeout also limits the wait for the first byte
 	defer func() { s.unwatchClient() }()
-	s.greet()
+	if s.awaitResume() == nil {
+		s.greet()
+	}
 	s.work.Go(func() {
 		s.readLoop(ctx)
 		s.update(func() { s.lastRequest = true })
@@ -301,6 +303,9 @@ func (s *session) readLoop(ctx context.Context) {
 
 // handle processes one request. It returns false if no more requests should be read.
 func (s *session) handle(ctx context.Context, q *wire.Request) bool {
+	if s.awaitResume() != nil {
+		return false
+	}
 	if err := s.authorize(q); err != nil {
 		return s.answer(ctx, &reply{err: err, tag: q.Tag}) == nil
 	}

@@ -37,6 +37,9 @@ func (s *session) writeLoop(ctx context.Context) error {
 		var idle bool
 		done, idle = s.takeReplies(done[:0])
 		for _, r := range done {
+			if s.srv.faults != nil {
+				s.holdAck(r)
+			}
 			s.appendReply(r)
 			if len(s.out) >= flushBytes {
 				if err := s.flush(); err != nil {
@@ -177,6 +180,9 @@ func (s *session) appendMessage(dst []byte, sid string, m *wire.Message) []byte 
 func (s *session) isFull(dst []byte) bool { return len(dst) >= flushBytes || s.flushSoon }
 
 func (s *session) write(p []byte) error {
+	if err := s.awaitResume(); err != nil {
+		return err
+	}
 	s.taking.begin()
 	defer s.taking.end()
 	_, err := s.conn.Write(p)
