@@ -18,7 +18,7 @@ func TestKilledNodeWritesNothing(t *testing.T) {
 	}
 	defer f.Close()
 	write := func(text string) error { _, err := f.WriteAt([]byte(text), 0); return err }
-	if err := errors.Join(write("erased"), f.Zero(5), write("old"), f.Allocate(2), f.Allocate(6), f.Sync()); err != nil {
+	if err := errors.Join(f.Zero(4), write("erased"), f.Zero(5), write("old"), f.Allocate(2), f.Allocate(6), f.Sync()); err != nil {
 		t.Fatal(err)
 	}
 	n.Kill()
