@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -15,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/timesvc"
 )
@@ -26,58 +26,23 @@ func testCluster(t *testing.T, nodes int) *v1alpha1.Cluster {
 	c.Name = "demo"
 	c.Spec.DataRoot = filepath.Join(t.TempDir(), "w [1] 100%d") // catches code that treats a path as a glob or format string
 	c.Spec.ReplicationFactor = nodes
-	first := reservePorts(t, 4*nodes)
 	for i := range nodes {
-		port := first + 4*i
 		c.Spec.Nodes = append(c.Spec.Nodes, v1alpha1.NodeSpec{ID: fmt.Sprintf("n%d", i+1), Host: "127.0.0.1",
-			Port: port, PeerPort: port + 1, HTTPPort: port + 2, KafkaPort: port + 3})
+			Port: holdPort(t), PeerPort: holdPort(t), HTTPPort: holdPort(t), KafkaPort: holdPort(t)})
 	}
 	c.Default()
 	return c
 }
 
-// reservePorts returns the first of n consecutive ports that are free for TCP and UDP. Until the
-// test ends, a listener on the last port of their block keeps other tests away, also those of other
-// processes. The ports are below the ephemeral range, so that an outgoing connection cannot take
-// the port of a node that is down, and below the default ports and those of cmd/e2e.
-func reservePorts(t *testing.T, n int) int {
+// holdPort reserves a port until the test ends.
+func holdPort(t *testing.T) int {
 	t.Helper()
-	const block = 32
-	if n >= block {
-		t.Fatalf("%d ports do not fit into a block of %d", n, block)
-	}
-	for range 1000 {
-		first := 3000 + block*rand.IntN(120)
-		held, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", first+block-1))
-		if err != nil {
-			continue
-		}
-		free := true
-		for port := first; free && port < first+n; port++ {
-			free = portIsFree(port)
-		}
-		if free {
-			t.Cleanup(func() { held.Close() })
-			return first
-		}
-		held.Close()
-	}
-	t.Fatal("no free ports were found")
-	return 0
-}
-
-func portIsFree(port int) bool {
-	ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
+	port, hold, err := access.HoldPort()
 	if err != nil {
-		return false
+		t.Fatal(err)
 	}
-	defer ln.Close()
-	packets, err := net.ListenPacket("udp", ln.Addr().String())
-	if err != nil {
-		return false
-	}
-	packets.Close()
-	return true
+	t.Cleanup(func() { hold.Close() })
+	return port
 }
 
 // raceDetector is set in builds with -race.
