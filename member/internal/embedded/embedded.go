@@ -41,6 +41,7 @@ type Backend interface {
 	backend.Node
 	backend.Reader
 	backend.Topics
+	Leadership(group uint64) backend.Leadership
 }
 
 // New returns a Node that has not been killed.
