@@ -150,7 +150,7 @@ func (c *clock) probeLoop(ctx context.Context) {
 				break
 			}
 			if addr, ok := c.n.resolver.addr(c.nodeName(to)); ok {
-				_ = c.n.packets.send(packet, addr) // lost probes are sent again
+				_ = c.n.sendPacket(c.nodeName(to), packet, addr) // lost probes are sent again
 				c.asked.Add(1)
 			}
 			buf = packet
@@ -168,7 +168,7 @@ func (c *clock) receive(p packet) {
 	response, news := c.ref.Receive(c.response[:0], p.payload, p.came)
 	if response != nil {
 		c.response = response
-		_ = c.n.packets.send(response, p.from)
+		_ = c.n.sendPacket(c.nodeName(news.To), response, p.from)
 		c.answered.Add(1)
 	}
 	if news.Due || response == nil && !c.wasSynced() { // the reading may be the one that await needs
