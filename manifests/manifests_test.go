@@ -526,6 +526,8 @@ func FuzzDecode(f *testing.F) {
 	f.Add([]byte("apiVersion: wiber.dev/v1alpha1\nkind: Cluster\nmetadata: &m\n  labels: *m\n"))
 	f.Add([]byte(`{"apiVersion":"wiber.dev/v1alpha1","kind":"TopicList","items":[{"kind":"Topic","metadata":{"name":"x","creationTimestamp":null}}]}`))
 	f.Add([]byte("? [a]\n: b\n"))
+	f.Add(faultWith("action: KafkaError, leaderOf: orders/0, topic: orders, count: 1, error: NOT_COORDINATOR"))
+	f.Add(faultWith("action: Delay, nodes: [n1], peers: [n2], oneWay: true, delay: 1s, duration: 30s"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		docs, err := DecodeBytes("fuzz.yaml", data)
 		if err != nil {
