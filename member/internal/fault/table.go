@@ -3,9 +3,9 @@
 //
 // Invariants, each with a test of the same name:
 //
-//	FaultsAlwaysHeal      a fault ends with its lease or its duration, or when the table is closed
-//	HealingEndsEveryWait  nothing keeps waiting for a fault that has ended, or on a node that has stopped
-//	CountIsExact          a fault with a count affects that many requests, even if they are concurrent
+//	FaultsAlwaysHeal:      a fault ends with its lease or its duration, or when the table is closed
+//	HealingEndsEveryWait:  nothing keeps waiting for a fault that has ended, or on a node that has stopped
+//	CountIsExact:          a fault with a count affects that many requests, even if they are concurrent
 //
 // Start reading at Table.Put.
 package fault
