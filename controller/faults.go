@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/internal/faults"
@@ -56,7 +57,7 @@ func (b faultBackend) PutFault(ctx context.Context, cluster string, f *v1alpha1.
 	if err != nil {
 		return apiserver.Put{}, err
 	}
-	r := &supervise.Inject{Fault: f, UID: rand.Text(), Create: create, DryRun: dryRun}
+	r := &supervise.Inject{Fault: f, UID: strings.ToLower(rand.Text()), Create: create, DryRun: dryRun}
 	if old, _ := b.Fault(cl.Name, f.Name); f.Spec.LeaderOf != "" && (old == nil || old.Status.Phase == v1alpha1.FaultHealed) {
 		if r.Leader, err = b.leader(ctx, cl.Name, f); err != nil {
 			return apiserver.Put{}, err
