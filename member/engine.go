@@ -157,7 +157,7 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 		Full:        e.keeper.DiskFull,
 		CommitAll:   c.ReadOnly && c.Rescue,
 		Incarnation: e.session.Start, Logger: c.Logger,
-		ElectionTicks: group.ElectionTicks, HeartbeatTicks: heartbeatTicks,
+		ElectionTicks: group.ElectionTicks, HeartbeatTicks: heartbeatTicks, ReadTicks: group.ReadTicks,
 		MaxApplyBytes: uint64(e.limits().apply),
 	})
 	if err != nil {

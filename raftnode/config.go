@@ -44,6 +44,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	c.ElectionTicks = cmp.Or(c.ElectionTicks, 10)
 	c.HeartbeatTicks = cmp.Or(c.HeartbeatTicks, 1)
+	c.ReadTicks = cmp.Or(c.ReadTicks, c.ElectionTicks)
 	c.spreadTicks = cmp.Or(c.spreadTicks, 3*c.ElectionTicks)
 	c.maxMessageBytes = cmp.Or(c.maxMessageBytes, 1<<20)
 	c.maxInflightBytes = cmp.Or(c.maxInflightBytes, 4<<20)

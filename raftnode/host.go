@@ -260,8 +260,9 @@ func (h *Host) Wake(g GroupID) {
 }
 
 // ReadIndex requests the index that this node must have applied to serve a linearizable read that
-// starts now. The result appears in Output.Reads with the same ctx, at the latest after an election
-// timeout. Callers may reuse a ctx, because the Host gives raft a unique context for each request.
+// starts now. The result appears in Output.Reads with the same ctx, at the latest after
+// Config.ReadTicks. Callers may reuse a ctx, because the Host gives raft a unique context for each
+// request.
 func (h *Host) ReadIndex(g GroupID, ctx uint64) {
 	c := h.running(g)
 	if c == nil {

@@ -100,7 +100,7 @@ func (r Role) String() string {
 var ErrNoLeader = errors.New("raftnode: the group has no leader")
 
 // ErrReadDropped is the result of a read whose request or response was lost: the leader or the
-// term changed, or there was no response within an election timeout.
+// term changed, or there was no response within Config.ReadTicks.
 var ErrReadDropped = errors.New("raftnode: the read index was not confirmed; try again")
 
 // ErrBusy is the result of a read if too many reads are already waiting in the group.
@@ -186,6 +186,8 @@ type Config struct {
 	// for that many ticks, and a leader steps down if it has not heard from a majority. Default: 10.
 	// HeartbeatTicks is the number of ticks between heartbeats. Default: 1.
 	ElectionTicks, HeartbeatTicks int
+	// ReadTicks is how long a ReadIndex waits for the leader's response. Default: ElectionTicks.
+	ReadTicks int
 	// MaxApplyBytes limits the total size of a group's entries that were delivered in Output.Apply
 	// but are not applied yet. Default: 8 MiB. Entries beyond the limit are read from the log again
 	// later, so a smaller value saves memory, and a larger one saves reads.

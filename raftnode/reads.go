@@ -140,11 +140,11 @@ func (c *core) dropReads(out *Output, err error) {
 	c.reads.asked, c.reads.others = nil, nil
 }
 
-// tickReads fails requests that have waited for an election timeout.
+// tickReads fails requests that have waited for Config.ReadTicks.
 func (c *core) tickReads(out *Output) {
 	kept := c.reads.asked[:0]
 	for _, r := range c.reads.asked {
-		if r.ticks++; r.ticks < c.cfg.ElectionTicks {
+		if r.ticks++; r.ticks < c.cfg.ReadTicks {
 			kept = append(kept, r)
 			continue
 		}

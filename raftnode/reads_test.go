@@ -154,3 +154,16 @@ func TestReadsAreBounded(t *testing.T) {
 		t.Errorf("%d results", n)
 	}
 }
+
+func TestReadWaitsForReadTicks(t *testing.T) {
+	c := newCluster(t, options{nodes: 3, seed: 6, change: func(c *Config) { c.ReadTicks = 15 }})
+	c.untilLeader(0)
+	c.run(time.Second)
+	n := c.node(3)
+	c.net.Cut(3, 1)
+	ctx := n.read(0)
+	took := c.until(4*time.Second, "the read fails", func() bool { _, ok := n.reads[ctx]; return ok })
+	if r := n.reads[ctx]; !errors.Is(r.Err, ErrReadDropped) || took < 1400*time.Millisecond || took > 1600*time.Millisecond {
+		t.Errorf("%+v after %v", r, took)
+	}
+}

@@ -17,45 +17,55 @@ type appliedWait struct {
 	done  func()
 }
 
+// ReadTicks is how long raftnode.Host waits for the answer to a request for a read index. Requests
+// are repeated much sooner, but on a slow link the answers to the earlier ones are the first to come.
+const ReadTicks = 10 * ElectionTicks
+
 // readRounds confirms linearizable reads of a group. For that, it asks the leader for a read index:
-// the index that this node must have applied before it answers a read. Only one such request is in
-// flight at a time. Reads that arrive in the meantime wait for the next request, because a read
-// index is valid only for reads that started before it was requested.
+// the index that this node must have applied before it answers a read. It waits for one request at a
+// time. Reads that arrive in the meantime wait for the next request, because a read index is valid
+// only for reads that started before it was requested.
 type readRounds struct {
-	asking  []appliedWait // reads covered by the request in flight; nil if there is none
-	waiting []appliedWait // reads waiting for the next request; their index is not known yet
-	ctx     uint64        // identifies the request in flight; never reused
-	age     int           // ticks since the request was sent
+	asking  []appliedWait // reads that a request covers; index is the id of the first such request
+	waiting []appliedWait // reads waiting for the next request
+	ctx     uint64        // the id of the latest request; never reused
+	pending bool          // the latest request is unanswered, and need not be repeated yet
+	age     int           // ticks since the latest request was sent
 }
 
-// nextLocked starts the next request if none is in flight, reads are waiting, and the group has a
+// nextLocked starts the next request if none is pending, reads are unconfirmed, and the group has a
 // leader. If ask is true, the caller must send the request, with ctx as its id.
 func (r *readRounds) nextLocked(leader bool) (ctx uint64, ask bool) {
-	if r.asking != nil || len(r.waiting) == 0 || !leader {
+	if r.pending || len(r.asking)+len(r.waiting) == 0 || !leader {
 		return 0, false
 	}
-	r.asking, r.waiting = r.waiting, nil
 	r.ctx++
-	r.age = 0
+	for i := range r.waiting {
+		r.waiting[i].index = r.ctx
+	}
+	r.asking, r.waiting = append(r.asking, r.waiting...), nil
+	r.pending, r.age = true, 0
 	return r.ctx, true
 }
 
-// repeatLocked abandons the request in flight, and moves its reads to the next request.
-func (r *readRounds) repeatLocked() {
-	if r.asking != nil {
-		r.waiting = append(r.asking, r.waiting...)
-		r.asking = nil
-		r.ctx++ // so that a late answer is ignored
+// repeatLocked stops waiting for the latest request. Its answer still counts if it comes.
+func (r *readRounds) repeatLocked() { r.pending = false }
+
+// confirmLocked removes and returns the reads that the answer to a request confirms.
+func (r *readRounds) confirmLocked(ctx uint64) (confirmed []appliedWait) {
+	if n := slices.IndexFunc(r.asking, func(w appliedWait) bool { return w.index > ctx }); n >= 0 {
+		confirmed, r.asking = r.asking[:n:n], r.asking[n:]
+		return confirmed
 	}
+	confirmed, r.asking, r.pending = r.asking, nil, false
+	return confirmed
 }
 
 // tickLocked drops canceled reads, and retries a request that has been unanswered for half an
 // election timeout.
 func (r *readRounds) tickLocked() {
-	r.waiting = slices.DeleteFunc(r.waiting, func(w appliedWait) bool { return w.over.Load() })
-	if r.asking == nil {
-		return
-	}
+	canceled := func(w appliedWait) bool { return w.over.Load() }
+	r.asking, r.waiting = slices.DeleteFunc(r.asking, canceled), slices.DeleteFunc(r.waiting, canceled)
 	if r.age++; r.age > ElectionTicks/2 {
 		r.repeatLocked()
 	}
@@ -67,12 +77,11 @@ func (g *Replica) OnRead(r raftnode.Read) {
 	g.mu.Lock()
 	var confirmed []appliedWait
 	switch {
-	case r.Ctx != g.reads.ctx:
-	case r.Err != nil:
-		g.reads.repeatLocked() // retried at the next tick, or when there is a new leader
-	default:
-		confirmed, g.reads.asking = g.reads.asking, nil
+	case r.Err == nil:
+		confirmed = g.reads.confirmLocked(r.Ctx)
 		g.dirty.Store(true)
+	case r.Ctx == g.reads.ctx:
+		g.reads.repeatLocked() // retried at the next tick, or when there is a new leader
 	}
 	g.mu.Unlock()
 	for _, w := range confirmed {
