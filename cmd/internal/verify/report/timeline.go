@@ -28,6 +28,7 @@ type timeline struct {
 	// TopRate.
 	Rate    string
 	TopRate int
+	Cut     bool // a rate is above TopRate
 }
 
 type percent float64
@@ -98,7 +99,7 @@ func (t *timeline) lane(node string, r *history.Record, faults []fault) lane {
 		}
 		rows[row] = f.End
 		b := t.bar(f.Start, f.End, lanePadding+row*faultHeight)
-		b.Class, b.Label = kind(f.Action), fmt.Sprint(f.Number, " ", f.Action)
+		b.Class, b.Label = kind(f.Action), fitting(b.Width, fmt.Sprint(f.Number, " ", f.Action), fmt.Sprint(f.Number))
 		b.Title = fmt.Sprintf("Fault %d: %s, %.1f to %.1f s", f.Number, f.Description(), f.Start, f.End)
 		l.Faults = append(l.Faults, b)
 	}
@@ -138,7 +139,9 @@ func (t *timeline) drawRate(publishes []history.Publish) {
 	busy := slices.DeleteFunc(slices.Sorted(slices.Values(rates)), func(r float64) bool { return r == 0 })
 	t.TopRate = 10
 	if len(busy) > 0 {
-		t.TopRate = int(roundUp(max(1.2*busy[len(busy)*3/4], 10)))
+		top := max(1.2*busy[len(busy)*3/4], 10)
+		t.TopRate = int(math.Ceil(top/magnitude(top)) * magnitude(top))
+		t.Cut = busy[len(busy)-1] > float64(t.TopRate)
 	}
 	var path strings.Builder
 	path.WriteString("M0 100")
@@ -148,9 +151,23 @@ func (t *timeline) drawRate(publishes []history.Publish) {
 	t.Rate = path.String() + "V100"
 }
 
+// fitting returns the first label that fits into a bar when the chart has its full width.
+func fitting(width percent, labels ...string) string {
+	const letter, margin = 0.65, 0.4 // in percent
+	for _, label := range labels {
+		if percent(len(label))*letter+margin <= width {
+			return label
+		}
+	}
+	return ""
+}
+
+// magnitude returns the highest power of ten that is not above x.
+func magnitude(x float64) float64 { return math.Pow(10, math.Floor(math.Log10(x))) }
+
 // roundUp returns the next number that is 1, 2 or 5 times a power of ten.
 func roundUp(x float64) float64 {
-	power := math.Pow(10, math.Floor(math.Log10(x)))
+	power := magnitude(x)
 	for _, factor := range []float64{1, 2, 5} {
 		if x <= factor*power {
 			return factor * power
