@@ -19,7 +19,8 @@ REBUILDS ?= 6
 PROGRAM ?=
 TESTS   ?=
 FUZZTIME ?= 10s
-PKG     ?= ./...
+# "work" is all packages of both modules, and ./... would leave out cmd/e2e.
+PKG     ?= work
 # Go would reuse old results of the end-to-end tests, because it cannot see that they build wiberctl.
 TESTFLAGS ?= -count=1
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
@@ -62,7 +63,7 @@ run: build ## build, then run a cluster of three nodes in the foreground (Ctrl-C
 
 .PHONY: test
 test: ## all tests; lists the slowest and the skipped ones, and installs nothing
-	@$(GO) test -json -timeout 30m $(JOBS) $(TESTFLAGS) $(patsubst ./...,$(SLOWEST) ./...,$(PKG)) | $(REPORT) $(REPORTFLAGS)
+	@$(GO) test -json -timeout 30m $(JOBS) $(TESTFLAGS) $(patsubst work,$(SLOWEST) work,$(PKG)) | $(REPORT) $(REPORTFLAGS)
 
 .PHONY: test-java
 test-java: ## Kafka's Java client, its tools and Spring Kafka, with Maven and JDK 17 or later; or only TESTS=ToolsTest#topics

@@ -192,8 +192,8 @@ func (c *checker) walk(dir string) error {
 		case e.IsDir() && dir == "." && !slices.Contains(topLevel, e.Name()):
 			c.errorf("%s: not one of the top-level folders (%s)", name, strings.Join(topLevel, " "))
 		case e.IsDir():
-			if _, err := fs.Stat(c.tree, path.Join(name, "go.mod")); err == nil {
-				continue // the folder is a separate module, so the rules do not apply
+			if _, err := fs.Stat(c.tree, path.Join(name, "go.mod")); err == nil && name != "cmd/e2e" {
+				continue // the folder is a module outside of go.work, so the rules do not apply
 			}
 			if err := c.walk(name); err != nil {
 				return err
