@@ -69,6 +69,10 @@ test: ## all tests; lists the slowest and the skipped ones, and installs nothing
 test-java: ## Kafka's Java client, its tools and Spring Kafka, with Maven and JDK 17 or later; or only TESTS=ToolsTest#topics
 	WIBER_JAVA_TESTS='$(TESTS)' $(GO) test -tags long -count=1 -v -timeout 30m -run '^TestJava$$' ./cmd/e2e
 
+.PHONY: verify-kafka
+verify-kafka: ## wiberctl verify against three brokers of Apache Kafka 4 whose leader is killed: KAFKA_LIBS=kafka/libs
+	KAFKA_LIBS='$(abspath $(KAFKA_LIBS))' $(GO) test -tags long -count=1 -v -timeout 15m -run '^TestVerifyApacheKafka$$' ./cmd/e2e
+
 .PHONY: race
 # By default, each process sleeps for a second before it exits, and the scripts start hundreds.
 race: export GORACE := atexit_sleep_ms=0 $(GORACE)
