@@ -54,11 +54,11 @@ func wantParts(t *testing.T, text string, parts ...string) {
 func TestText(t *testing.T) {
 	t.Parallel()
 	text := write(t, Text, failed())
-	wantParts(t, text, `AT     FOR    FAULT                            NODES   LONGEST PAUSE
-2.0s   3.0s   SlowDisk (delay 1s; no effect)   n1,n2   6.00s
-3.0s   1.0s   Kill                             n1      6.00s
+	wantParts(t, text, `AT     FOR    FAULT      NODES   LONGEST PAUSE   DETAILS
+2.0s   3.0s   SlowDisk   n1,n2   6.00s           delay 1s; no effect
+3.0s   1.0s   Kill       n1      6.00s           -
 
-Violations:
+Violations (3.17 is message 17 of client 3; 2@40 is offset 40 of partition 2):
   lost at 6.000s: message 0.0 was acknowledged at 0@0 but is missing on n1, n2
       1.000s to 6.000s, producer: publish 0.0: acknowledged at 0@0
 `, "\nlost        1 violation   each", "\nphantom     ok   ", "\nstale       not checked", "Not checked:\n  stale: ")

@@ -2,6 +2,7 @@ package report
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"strconv"
@@ -26,14 +27,14 @@ func Text(w io.Writer, r *history.Record, res *history.Result) error {
 		fmt.Fprintf(table, format+"\n", args...)
 	}
 	if len(s.Faults) > 0 {
-		line("AT\tFOR\tFAULT\tNODES\tLONGEST PAUSE")
+		line("AT\tFOR\tFAULT\tNODES\tLONGEST PAUSE\tDETAILS")
 		for _, f := range s.Faults {
-			line("%.1fs\t%.1fs\t%s\t%s\t%.2fs", f.Start, f.Length(), f.Description(), strings.Join(f.Nodes, ","), f.Pause)
+			line("%.1fs\t%.1fs\t%s\t%s\t%.2fs\t%s", f.Start, f.Length(), f.Action, strings.Join(f.Nodes, ","), f.Pause, cmp.Or(f.Notes(), "-"))
 		}
 		line("")
 	}
 	if len(s.Violations) > 0 {
-		line("%s:", s.ViolationsTitle())
+		line("%s (%s):", s.ViolationsTitle(), s.Notation())
 		for _, v := range s.Violations {
 			line("  %s at %.3fs: %s", v.Property, v.At, v.Text)
 			for _, o := range v.Operations {
@@ -80,6 +81,11 @@ func (s *summary) ViolationsTitle() string {
 		return fmt.Sprintf("The first %d of %s violations", len(s.Violations), number(total))
 	}
 	return "Violations"
+}
+
+// Notation explains how violations name messages and their places.
+func (*summary) Notation() string {
+	return "3.17 is message 17 of client 3; 2@40 is offset 40 of partition 2"
 }
 
 // Result returns the finding in a few words.
