@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,8 +25,10 @@ import (
 
 	"github.com/wiber/wiber/cmd/e2e/internal/browser"
 	"github.com/wiber/wiber/cmd/e2e/internal/patience"
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/controller/proc/proctest"
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/member/wibertest"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -82,6 +85,8 @@ type cluster struct {
 	names   []string
 
 	up *exec.Cmd // the running "wiberctl up", or nil
+
+	embedded *wibertest.Cluster // set by startEmbedded
 
 	openFiles int // limit on open files per process (ulimit -n); 0 keeps the test's limit
 }
@@ -140,6 +145,23 @@ func newCluster(t testing.TB, m manifest) *cluster {
 	return c
 }
 
+// startEmbedded starts three nodes in the test's process, for tests that need neither a controller
+// nor signals. Commands use the nodes directly.
+func startEmbedded(t testing.TB, topics map[string]int) *cluster {
+	c := &cluster{t: t, dir: t.TempDir(), host: "127.0.0.1", port: map[string]int{}, names: []string{"n1", "n2", "n3"}}
+	c.embedded = wibertest.Start(t, wibertest.Options{Nodes: len(c.names), Topics: topics})
+	for i, addr := range c.embedded.Addresses() {
+		c.port[c.names[i]] = int(netip.MustParseAddrPort(addr).Port())
+	}
+	port, hold, err := access.HoldPort() // so that no command finds another controller
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { hold.Close() })
+	c.gateway = port
+	return c
+}
+
 // freePorts reserves ports while no test starts a process. A new process holds all sockets of the
 // tests until it calls exec, so a port that was only probed could still be in use.
 func freePorts(host string, nodes int) (base int, held io.Closer, err error) {
@@ -180,6 +202,9 @@ func (c *cluster) commandContext(ctx context.Context, args ...string) *exec.Cmd 
 	cmd := exec.CommandContext(ctx, wiberctl, args...)
 	cmd.Dir = c.dir
 	cmd.Env = append(os.Environ(), "GATEWAY_PORT="+strconv.Itoa(c.gateway), "WIBER_CONFIG=", "WIBER_SERVER=", "WIBER_CLUSTER=", "NO_COLOR=1", "XDG_STATE_HOME="+os.DevNull)
+	if c.embedded != nil {
+		cmd.Env = append(cmd.Env, "WIBER_NODES="+strings.Join(c.embedded.Addresses(), ","))
+	}
 	return cmd
 }
 

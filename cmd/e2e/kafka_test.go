@@ -23,8 +23,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Real Kafka clients work with a cluster of three nodes. The subtests share that cluster to save
-// time.
+// Real Kafka clients work with a cluster of three nodes. Only the subtests that need the controller
+// or signals use processes.
 func TestKafkaClients(t *testing.T) {
 	t.Parallel()
 	need(t)
@@ -35,27 +35,27 @@ func TestKafkaClients(t *testing.T) {
 			clients = append(clients, k)
 		})
 	}
-	c := newCluster(t, manifest{})
-	c.start()
-	t.Run("healthy", func(t *testing.T) {
-		subtests := map[string]func(*testing.T){}
-		for name, test := range map[string]func(*testing.T, *kafkaCluster){
-			"codecs":       testKafkaCodecs,
-			"protocols":    testSameMessagesInEveryProtocol,
-			"kadm":         testKadm,
-			"sarama admin": testSaramaAdmin,
-			"transactions": testTransactionsAreRefused,
-			"cooperative":  testCooperativeRebalance,
-			"static":       testStaticMember,
-		} {
-			subtests[name] = func(t *testing.T) { test(t, c.forKafka(t, clients)) }
-		}
-		together(t, subtests)
-	})
-	t.Run("failover", func(t *testing.T) { testKafkaFailover(t, c.forKafka(t, clients)) })
+	subtests := map[string]func(*testing.T){}
+	for name, test := range map[string]func(*testing.T, *kafkaCluster){
+		"codecs":       testKafkaCodecs,
+		"protocols":    testSameMessagesInEveryProtocol,
+		"kadm":         testKadm,
+		"sarama admin": testSaramaAdmin,
+		"cooperative":  testCooperativeRebalance,
+		"static":       testStaticMember,
+	} {
+		subtests[name] = func(t *testing.T) { test(t, startEmbedded(t, nil).forKafka(t, clients)) }
+	}
+	subtests["processes"] = func(t *testing.T) {
+		c := newCluster(t, manifest{})
+		c.start()
+		t.Run("transactions", func(t *testing.T) { testTransactionsAreRefused(t, c.forKafka(t, clients)) })
+		t.Run("failover", func(t *testing.T) { testKafkaFailover(t, c.forKafka(t, clients)) })
+	}
+	together(t, subtests)
 }
 
-// kafkaCluster is one subtest's handle on the shared cluster. It has its own context and its own
+// kafkaCluster is one subtest's handle on a cluster. It has its own context and its own
 // Kafka connections.
 type kafkaCluster struct {
 	cluster
@@ -70,6 +70,9 @@ func (c *cluster) forKafka(t *testing.T, clients []kafkaClient) *kafkaCluster {
 	var brokers []string
 	for _, node := range c.names {
 		brokers = append(brokers, fmt.Sprintf("%s:%d", c.host, c.port[node]+300))
+	}
+	if c.embedded != nil {
+		brokers = c.embedded.Brokers()
 	}
 	k := &kafkaCluster{cluster: *c, ctx: limited(t), brokers: strings.Join(brokers, ","), clients: clients}
 	k.t = t
@@ -201,7 +204,7 @@ func testSameMessagesInEveryProtocol(t *testing.T, c *kafkaCluster) {
 		Created        int64
 	}
 	c.createTopic("mixed", 1)
-	url := fmt.Sprintf("http://127.0.0.1:%d/topics/mixed/messages", c.gateway)
+	url := c.embedded.URLs()[0] + "/topics/mixed/messages"
 	var want []message
 	add := func(name string) message {
 		m := message{Offset: len(want), Key: "key-" + name, ID: "id-" + name, Value: name + compressible}
@@ -321,9 +324,12 @@ func testKadm(t *testing.T, c *kafkaCluster) {
 	c.check(err)
 	_, err = admin.DeleteTopic(ctx, name)
 	c.check(err)
-	if out := c.run("get", "topics"); strings.Contains(out, name) {
-		t.Errorf("the topic was not deleted:\n%s", out)
-	}
+	eventually(t, 10*time.Second, "the topic is deleted", func() error {
+		if left, err := c.topics(); err != nil || len(left) > 0 {
+			return fmt.Errorf("the topics are %v: %v", left, err)
+		}
+		return nil
+	})
 }
 
 func testSaramaAdmin(t *testing.T, c *kafkaCluster) {
