@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -16,7 +17,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -201,13 +201,23 @@ func (d *decoder) complete(c *v1alpha1.Cluster, spec string) unplaced {
 	open := unplaced{ports: c.Spec.Replicas != 0 && c.Spec.NodeTemplate.IsZero(), defaultRoot: !hasRoot}
 	c.Default()
 	// The body of a request has no file name. Its sender may have another home folder.
-	if root, err := config.Path(c.Spec.DataRoot); err == nil && d.file != "" {
-		c.Spec.DataRoot = root
+	if d.file != "" {
+		c.Spec.DataRoot = expandHome(c.Spec.DataRoot)
 	}
 	if !filepath.IsAbs(c.Spec.DataRoot) {
 		open.root = c.Spec.DataRoot
 	}
 	return open
+}
+
+// expandHome returns the result of config.Path, or else path, which the validation then refuses. Nodes
+// use this package, and importing config would link its libraries into users' tests.
+func expandHome(path string) string {
+	first, rest, _ := strings.Cut(path, "/")
+	if home, err := os.UserHomeDir(); err == nil && first == "~" && !strings.Contains(path, "/$") {
+		return filepath.Join(home, rest)
+	}
+	return path
 }
 
 // sameType checks that an object has the expected kind and API version. The check is needed for the
