@@ -8,6 +8,13 @@ import (
 	"testing"
 )
 
+func TestWibertestWorksThroughReplace(t *testing.T) {
+	t.Parallel()
+	m := newOtherModule(t)
+	m.replace()
+	m.test("-mod=mod")
+}
+
 // The test fetches the commit that is checked out, and builds Wiber a second time. It has its own
 // module cache, which it fills from the user's.
 func TestWibertestWorksThroughAGitURL(t *testing.T) {
@@ -25,5 +32,5 @@ func TestWibertestWorksThroughAGitURL(t *testing.T) {
 		"GOPRIVATE="+module, "GONOPROXY="+module, "GOSUMDB=off", "GOPROXY=file://"+cache+"/cache/download", "GOMODCACHE="+t.TempDir())
 	defer m.run("go", "clean", "-modcache") // its folders are read-only
 	m.run("go", "get", module+"@main")
-	m.test()
+	m.test("-mod=mod")
 }

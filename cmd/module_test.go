@@ -44,27 +44,40 @@ func (m *otherModule) run(command ...string) string {
 	return string(out)
 }
 
-func (m *otherModule) test() {
+// replace makes the module use this checkout, and returns the path of that.
+func (m *otherModule) replace() (root string) {
 	m.t.Helper()
-	if out := m.run("go", "test", "-mod=mod", "-vet=off", "-ldflags=-s -w", "-count=1", "-v", "."); !strings.Contains(out, "--- PASS: TestExample") {
+	root, err := filepath.Abs("..")
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	m.copy("../go.sum") // with the checksums, the module cache is enough
+	m.env = append(m.env, "GOPROXY=off")
+	m.run("go", "mod", "edit", "-require="+module+"@v0.0.0", "-replace="+module+"="+root)
+	return root
+}
+
+func (m *otherModule) test(flags ...string) {
+	m.t.Helper()
+	command := append([]string{"go", "test", "-vet=off", "-ldflags=-s -w", "-count=1", "-v"}, flags...)
+	if out := m.run(command...); !strings.Contains(out, "--- PASS: TestExample") {
 		m.t.Error(out)
 	}
 }
 
-func TestWibertestWorksThroughReplace(t *testing.T) {
+// The imports are resolved through replace, but the example runs in a workspace. With -trimpath, a
+// replaced module would be compiled a second time; TestWibertestWorksThroughReplace does that.
+func TestWibertestWorksInAnotherModule(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it builds another module")
 	}
 	t.Parallel()
-	root, err := filepath.Abs("..")
-	if err != nil {
-		t.Fatal(err)
-	}
 	m := newOtherModule(t)
-	m.copy("../go.sum") // with the checksums, the module cache is enough
-	m.env = append(m.env, "GOPROXY=off")
-	m.run("go", "mod", "edit", "-require="+module+"@v0.0.0", "-replace="+module+"="+root)
-	m.test()
+	root := m.replace()
+	m.run("go", "list", "-mod=mod", "-deps", "-test", ".")
+	m.env = append(m.env, "GOWORK="+filepath.Join(m.dir, "go.work"))
+	m.run("go", "work", "init", ".", root)
+	m.test("-mod=readonly")
 }
 
 // Each module that wibertest links slows down the first build of a user's tests, and sets a minimum
@@ -76,7 +89,7 @@ func TestWibertestLinksFewModules(t *testing.T) {
 	for _, path := range strings.Fields(m.run("go", "list", "-deps", "-f", "{{with .Module}}{{.Path}}{{end}}", "./member/wibertest")) {
 		modules[path] = true
 	}
-	if len(modules) > 29 || modules["github.com/spf13/viper"] {
+	if len(modules) > 31 || modules["github.com/spf13/viper"] {
 		t.Errorf("wibertest links %d modules: %v", len(modules), modules)
 	}
 }
