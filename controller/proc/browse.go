@@ -22,10 +22,12 @@ func Browse(url string) error {
 		return fmt.Errorf("find %s: %w", opener, err)
 	}
 	// Do not let the browser inherit open files, such as locks: it could hold them for days.
-	if err := keepFiles(); err != nil {
+	closed, err := closedFiles()
+	if err != nil {
 		return fmt.Errorf("open a browser: %w", err)
 	}
 	cmd := exec.Command(path, url)
+	cmd.ExtraFiles = closed
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C must not reach the browser
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("open a browser: %w", err)

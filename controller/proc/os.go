@@ -65,12 +65,16 @@ func StartDetached(spec Spec) (int, error) {
 }
 
 func start(spec Spec) (*exec.Cmd, error) {
-	log, err := OpenLog(spec.LogFile)
-	if err != nil {
-		return nil, fmt.Errorf("open the log %s: %w", spec.LogFile, err)
+	log := spec.Output
+	if log == nil {
+		var err error
+		if log, err = OpenLog(spec.LogFile); err != nil {
+			return nil, fmt.Errorf("open the log %s: %w", spec.LogFile, err)
+		}
+		defer log.Close()
 	}
-	defer log.Close()
-	if err := keepFiles(); err != nil {
+	closed, err := closedFiles()
+	if err != nil {
 		return nil, fmt.Errorf("start the process: %w", err)
 	}
 	cmd := &exec.Cmd{
@@ -80,6 +84,7 @@ func start(spec Spec) (*exec.Cmd, error) {
 		Dir:         spec.Dir,
 		Stdout:      log,
 		Stderr:      log,
+		ExtraFiles:  closed,
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true},
 	}
 	if err := cmd.Start(); err != nil {
@@ -99,17 +104,21 @@ func environment() []string {
 	return env
 }
 
-// keepFiles prevents new processes from inheriting the open files of this one. Go sets
-// close-on-exec only on the files that it opens itself. This process may also have inherited files,
-// such as the lock file in "flock FILE wiberctl up".
-func keepFiles() error {
+// closedFiles returns the ExtraFiles that prevent a new process from inheriting the open files of this
+// one: a nil file is closed. Go sets close-on-exec only on the files that it opens itself. This process
+// may also have inherited files, such as the lock file in "flock FILE wiberctl up". Their flags must
+// not change, because Exec passes them on.
+func closedFiles() ([]*os.File, error) {
 	open, err := os.ReadDir(fdFolder)
+	last := 2
 	for _, e := range open {
-		if fd, err := strconv.Atoi(e.Name()); err == nil && fd > 2 {
-			unix.CloseOnExec(fd)
+		if fd, err := strconv.Atoi(e.Name()); err == nil && fd > last {
+			if flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0); err == nil && flags&unix.FD_CLOEXEC == 0 {
+				last = fd
+			}
 		}
 	}
-	return err
+	return make([]*os.File, last-2), err
 }
 
 // Find implements Processes. See Exit.Known for what is known about the exit of the process.

@@ -52,6 +52,8 @@ type Spec struct {
 	// LogFile receives standard output and standard error. Its folder is created. An existing file
 	// that is not empty is renamed first (see OpenLog).
 	LogFile string
+	// Output, if set, receives the output instead of LogFile. The caller closes it.
+	Output *os.File
 }
 
 // Exit describes how a process ended.
