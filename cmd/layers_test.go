@@ -30,7 +30,7 @@ var layers = [][]string{
 	{"topics", "topics/store", "topics/internal/kafkaconfig"},
 	{"topics/backend", "topics/backend/backendtest", "topics/kafka", "topics/server"},
 	{"member/internal/fault", "member/internal/embedded", "member/internal/layout", "member/internal/storage", "member/internal/group", "member/internal/catalogue", "member/internal/move", "member/internal/recovery", "member", "|", "controller/apiserver", "controller/internal/revision", "controller/internal/recorder", "controller/internal/nodeapi", "controller/internal/datadir", "controller/internal/share", "controller/internal/roster", "controller/internal/faults", "controller/internal/supervise", "controller/internal/explain", "controller/internal/statefulset", "controller"},
-	{"member/sim", "member/wibertest", "|", "cmd/internal/migrate", "cmd/internal/apiclient", "cmd/internal/patch", "cmd/internal/fielddoc", "cmd/internal/verify/history", "cmd/internal/verify/report", "cmd/internal/verify/kafkaload", "cmd/internal/verify", "cmd/cli", "cmd/wiberctl"},
+	{"member/sim", "member/wibertest", "|", "cmd/internal/migrate", "cmd/internal/apiclient", "cmd/internal/scratch", "cmd/internal/patch", "cmd/internal/fielddoc", "cmd/internal/verify/history", "cmd/internal/verify/report", "cmd/internal/verify/kafkaload", "cmd/internal/verify", "cmd/cli", "cmd/wiberctl"},
 }
 
 // testsOnly lists the packages that are not in the table "layers". They contain only tests, which

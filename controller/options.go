@@ -51,6 +51,8 @@ type Options struct {
 	// because the original may disappear: "go run" deletes the binary that it has built. Default:
 	// this program.
 	Executable string
+	// RunInPlace starts nodes from Executable without copying it. It is for short-lived clusters.
+	RunInPlace bool
 	// DefaultCluster is the cluster that a request to /cluster/start creates if no cluster exists.
 	// If DefaultCluster is nil, such a request is rejected. The data root of this cluster may be
 	// relative to the working folder.

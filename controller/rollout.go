@@ -16,6 +16,9 @@ import (
 // installPrograms copies the controller's program into the state folder, and removes the earlier ones
 // that no node runs and no undo needs.
 func installPrograms(o Options, st *store.Store) (revision.Programs, error) {
+	if o.RunInPlace {
+		return revision.Programs{Own: o.Executable}, nil
+	}
 	clusters, _, err := store.List[v1alpha1.Cluster](st, v1alpha1.KindCluster, "")
 	if err != nil {
 		return revision.Programs{}, err

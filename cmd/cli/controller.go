@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/scratch"
 	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/dataroot"
 	"github.com/wiber/wiber/config/key"
@@ -23,7 +24,7 @@ import (
 // controllerCommand runs a controller.
 func (a *app) controllerCommand() *cobra.Command {
 	var detach bool
-	var file, statefulSet string
+	var file, statefulSet, temporary string
 	cmd := &cobra.Command{
 		Use:   "controller",
 		Short: "Run only the controller",
@@ -46,6 +47,9 @@ apply". To make changes, restart the controller without the flag; the nodes keep
   wiberctl controller --read-only --listen 0.0.0.0:8080 --allowed-hosts demo.example`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if temporary != "" {
+				return scratch.Serve(cmd.Context(), temporary, version())
+			}
 			options, err := a.controllerOptions()
 			if err != nil {
 				return err
@@ -79,6 +83,7 @@ apply". To make changes, restart the controller without the flag; the nodes keep
 		},
 	}
 	controllerFlags(cmd)
+	scratchFlag(cmd, &temporary)
 	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "run in the background; return when the controller responds")
 	cmd.Flags().Bool(config.ReadOnly, false, "refuse all changes, and show the page without buttons")
 	cmd.Flags().StringVarP(&file, filenameFlag, "f", "", "apply this `file` or folder, now and whenever it changes")
@@ -149,7 +154,7 @@ func (a *app) controllerOptions() (controller.Options, error) {
 	o.FindFile = findClusterFile
 	if err == nil {
 		a.resumeOrphans(context.Background(), &o)
-		err = controller.CheckState(o.State) // before a log file is opened there
+		err = cmp.Or(controller.CheckState(o.State), scratch.CheckState(o.State)) // before a log file is opened there
 	}
 	if was, changed := key.MakePrivate(o.KeyFile); changed {
 		fmt.Fprintf(a.stderr, "changed the mode of %s from %04o to 0600, so that other users cannot read the key\n", o.KeyFile, was)

@@ -21,6 +21,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/scratch"
 	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/config/dataroot"
@@ -36,6 +37,7 @@ import (
 // nodeFlags are the flags of node.
 type nodeFlags struct {
 	id, config      string
+	scratch         string
 	bootstrap, join []string
 	rescue          bool
 }
@@ -76,6 +78,13 @@ a key file with "openssl rand -hex 32", copy it to each machine, and specify it 
 			if err := checkJoin(f); err != nil {
 				return usage(cmd, err)
 			}
+			if f.scratch != "" {
+				detach, err := scratch.Attach(f.scratch)
+				if err != nil {
+					return err
+				}
+				defer detach()
+			}
 			named := cmd.Flags().Changed("config")
 			if !named {
 				if file := findClusterFile(); file != nil {
@@ -92,6 +101,7 @@ a key file with "openssl rand -hex 32", copy it to each machine, and specify it 
 	flags.String(config.DataRoot, "", "the `folder` that contains the nodes' folders (default: the dataRoot of the cluster)")
 	flags.String(config.KeyFile, "", "the `file` with the key of the cluster's nodes (default: the one that the controller uses)")
 	accessFlags(cmd)
+	scratchFlag(cmd, &f.scratch)
 	flags.StringSliceVar(&f.bootstrap, "bootstrap", nil, "form the cluster as soon as these `nodes` respond, without waiting for the others")
 	flags.StringSliceVar(&f.join, "join", nil, "join the cluster of the nodes with these peer `addresses` (host:peerPort), and never form a new one")
 	flags.BoolVar(&f.rescue, "rescue", false, "run alone and read-only for \"backup --node\", with all messages in the node's log, even unacknowledged ones")

@@ -5,8 +5,8 @@
 // Arguments, output, errors and exit statuses follow kubectl where possible. Errors are printed to
 // standard error as "error: …" or "Error from server (Reason): …". The exit status is 0 on success
 // and 1 after an error, with these exceptions: a node exits with 78 if it must not be restarted and
-// with 75 if it was asked to restart, and diff exits with 1 if there are differences and 2 after an
-// error.
+// with 75 if it was asked to restart, diff exits with 1 if there are differences and 2 after an
+// error, and run has the status of its command, or 125 to 127 if that was not run.
 //
 // If standard output is closed, read-only commands exit early. Commands that change something still
 // complete the change.
@@ -153,7 +153,7 @@ nodes on this machine and prints the address of the web page.`,
 		title    string
 		commands []*cobra.Command
 	}{
-		{"Clusters and topics:", []*cobra.Command{a.upCommand(), a.downCommand(), a.applyCommand(), a.diffCommand(), a.editCommand(), a.patchCommand(), a.scaleCommand(), a.createCommand(), a.deleteCommand(), a.rolloutCommand(), a.recoverCommand()}},
+		{"Clusters and topics:", []*cobra.Command{a.upCommand(), a.downCommand(), a.runCommand(), a.applyCommand(), a.diffCommand(), a.editCommand(), a.patchCommand(), a.scaleCommand(), a.createCommand(), a.deleteCommand(), a.rolloutCommand(), a.recoverCommand()}},
 		{"Messages:", []*cobra.Command{a.pubCommand(), a.subCommand(), a.historyCommand(), a.resetCommand(), a.backupCommand(), a.restoreCommand(), a.migrateCommand(), a.benchCommand()}},
 		{"Status and logs:", []*cobra.Command{a.statusCommand(), a.whyCommand(), a.topCommand(), a.getCommand(), a.describeCommand(), a.explainCommand(), a.eventsCommand(), a.logsCommand(), a.timeCommand(), a.waitCommand()}},
 		{"Single nodes:", []*cobra.Command{a.stopCommand(), a.startCommand(), a.restartCommand(), a.killCommand()}},

@@ -5,7 +5,9 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"runtime"
 	"slices"
+	"sync/atomic"
 )
 
 // IsLoopback reports whether a host has only loopback addresses. Names are resolved, because a
@@ -17,16 +19,22 @@ func IsLoopback(ctx context.Context, host string) bool {
 
 // Local reports whether an accepted connection comes over loopback from a process that runs as our
 // own user or as root. A net.Pipe also counts as local. On systems that cannot look up the user of
-// a socket, such as macOS, no TCP connection is local. The connection should come from a listener
-// made by Listen. With other listeners, the user may be unknown once the client has closed its
-// socket.
+// a socket, such as macOS, no TCP connection is local, except after TrustLoopback. The connection
+// should come from a listener made by Listen. With other listeners, the user may be unknown once the
+// client has closed its socket.
 func Local(conn net.Conn) bool {
 	if conn.RemoteAddr().Network() == "pipe" {
 		return true
 	}
 	uid, ok := userOf(conn)
-	return ok && OnLoopback(conn) && (uid == 0 || uid == os.Geteuid())
+	return OnLoopback(conn) && (ok && (uid == 0 || uid == os.Geteuid()) || loopbackTrusted.Load())
 }
+
+var loopbackTrusted atomic.Bool
+
+// TrustLoopback makes all loopback connections of this process local, if the system cannot look up
+// the user of a socket. On Linux it does nothing. It is only for the processes of test clusters.
+func TrustLoopback() { loopbackTrusted.Store(runtime.GOOS != "linux") }
 
 // IsOwnUser reports whether a connection from a listener made by Listen comes from this user or
 // from root on this machine. Unlike Local, it does not require a loopback address, so it must not
