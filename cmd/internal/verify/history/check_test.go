@@ -37,7 +37,7 @@ func acknowledged(client, number int, start, end time.Duration, offset uint64) P
 // change the later messages without also violating the property delivery.
 func story() *Record {
 	again := acknowledged(publisher, 2, 130, 131, 3)
-	again.Receipt.Duplicate, again.Receipt.Synced = true, 3
+	again.Again, again.Receipt.Duplicate, again.Receipt.Synced = true, true, 3
 	r := &Record{
 		Setup: Setup{Topic: "t", Partitions: 1, Nodes: []string{"n1", "n2", "n3"}, WantFaults: true},
 		Clients: []Client{

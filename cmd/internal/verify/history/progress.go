@@ -24,7 +24,7 @@ func (r *Record) waiting() []int {
 		if p.Outcome == Acknowledged && inTime(p.Span) {
 			done[p.Client] = true
 		}
-		if !p.Receipt.Duplicate {
+		if !p.Again {
 			fresh[p.Key] = true
 		}
 	}

@@ -183,3 +183,21 @@ func BenchmarkCheckMillionOperations(b *testing.B) {
 		}
 	}
 }
+
+// If an old message counted while it is in flight again, Waiting would end the run too early.
+func TestOldMessageIsNoProgress(t *testing.T) {
+	t.Parallel()
+	r := NewRecorder(&steps{}, Setup{Topic: "t"})
+	old := r.Begin(r.AddClient(Client{IDs: true, Occasional: true}))
+	sub := r.AddClient(Client{Name: "subscriber", Role: Subscriber})
+	r.Heal()
+	for _, c := range []struct {
+		a       Attempt
+		waiting int
+	}{{r.BeginAgain(old.Key), 1}, {r.Begin(old.Client), 0}} {
+		r.Deliver(sub, &wire.Message{Topic: "t", ID: c.a.ID, Value: c.a.Value})
+		if got := r.Waiting(); len(got) != c.waiting {
+			t.Errorf("after message %s: waiting for %q, want %d clients", c.a.Key, got, c.waiting)
+		}
+	}
+}

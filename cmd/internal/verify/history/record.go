@@ -109,6 +109,7 @@ type Publish struct {
 	// Session counts how often the client had replaced its producer. Only messages of the same
 	// session are ordered by their numbers.
 	Session int
+	Again   bool // it is not the message's first attempt
 	Outcome Outcome
 	// Receipt is set if the message was acknowledged. Kafka's producers know only the partition and
 	// the offset. The offset may be wire.NoOffset for a duplicate without an id.

@@ -68,7 +68,9 @@ func (r *Recorder) Begin(client int) Attempt {
 func (r *Recorder) BeginAgain(k Key) Attempt {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.beginLocked(k)
+	a := r.beginLocked(k)
+	r.record.Publishes[a.index].Again = true
+	return a
 }
 
 func (r *Recorder) beginLocked(k Key) Attempt {
