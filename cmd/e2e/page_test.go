@@ -56,7 +56,7 @@ func (c *cluster) page() string { return fmt.Sprintf("http://127.0.0.1:%d/", c.g
 func TestPage(t *testing.T) {
 	t.Parallel()
 	browser.Find(t)
-	c := newCluster(t, manifest{spec: mayHang})
+	c := newCluster(t, manifest{spec: mayHang + "  allowFaults: true\n"})
 	text, err := os.ReadFile(filepath.Join(c.dir, "cluster.yaml"))
 	if err != nil {
 		t.Fatal(err)
@@ -86,6 +86,7 @@ func TestPage(t *testing.T) {
 	pageShoot(t, c, b)
 	pageHold(t, c, b)
 	pageHang(t, c, b)
+	pageFaults(b)
 	pageRestart(t, c, b)
 }
 
@@ -263,6 +264,26 @@ func pageHang(t *testing.T, c *cluster, b *browser.Tab) {
 	}
 	b.AwaitText(".health", "Ready 3/3")
 	b.Await("its links are whole again", "!document.querySelector('.picture .link.broken')")
+	b.Excuse(false)
+}
+
+// pageFaults uses the fault menu to kill n2 and to cut off n3, which costs the majority, and heals both.
+func pageFaults(b *browser.Tab) {
+	b.Excuse(true)
+	for _, fault := range [][2]string{{"Kill", "n2"}, {"Partition", "n3"}} {
+		b.Press("Fault… " + fault[1])
+		b.Await("the menu is open", fmt.Sprintf("((e) => e && (e.click(), true))(document.querySelector('dialog[open] [value=%s]'))", fault[0]))
+		b.Fill("dialog [name=duration]", "10m")
+		b.Press("Inject " + fault[0])
+		b.Await("the menu is closed", "!document.querySelector('dialog')")
+		b.AwaitText(".faults li", fault[0]+" on "+fault[1])
+	}
+	b.AwaitText(browser.Console(2), "killed by a fault")
+	b.AwaitText(".faults [role=alert]", "majority")
+	b.AwaitText(".brokenlabel", "n3→n1")
+	b.Press("Heal all")
+	b.Await("the faults are gone", "!document.querySelector('.faults')")
+	b.AwaitText(".health", "Ready 3/3")
 	b.Excuse(false)
 }
 
