@@ -177,6 +177,7 @@ func TestPageShowsAndHealsFaults(t *testing.T) {
 	b.AwaitTexts(browser.Console(3), "Down", "↯ Kill killed by a fault")
 	b.AwaitTexts(".picture .card .fault", "↯ Partition …", "↯ Kill")
 	b.Await("n1 has no fault", "!document.querySelector('.nodes li:first-child .fault')")
+	b.Await("the consoles end above the bar", "document.querySelector('.nodepanel').getBoundingClientRect().bottom <= document.querySelector('.faults').getBoundingClientRect().top")
 	b.Show("#/node/n2")
 	b.AwaitText(".nodehead .fault", "Partition, FullDisk")
 
@@ -198,7 +199,7 @@ func TestPageShowsAndHealsFaults(t *testing.T) {
 	f.awaitRequests(t, "DELETE faults/cut?cluster=demo", "DELETE faults?cluster=demo")
 }
 
-// The menu and the bar work with the keyboard, fit a laptop and a phone, and cover no console.
+// The menu and the bar work with the keyboard, pass axe in both themes, and fit a phone.
 func TestPageFaultsAreAccessible(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
@@ -213,7 +214,6 @@ func TestPageFaultsAreAccessible(t *testing.T) {
 	b.Keys(kb.Enter)
 	b.Await("the focus returns to the button", menuIsClosed+" && document.activeElement.matches('.inject')")
 	b.AwaitText(".faults", "the majority is lost")
-	b.Await("the consoles end above the bar", "document.querySelector('.nodepanel').getBoundingClientRect().bottom <= document.querySelector('.faults').getBoundingClientRect().top")
 
 	b.Size(390, 844)
 	check := func(theme string, onlyContrast bool) {
