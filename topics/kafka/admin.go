@@ -74,8 +74,13 @@ func (c *conn) currentTopic(ctx context.Context, name string) (*v1alpha1.Topic, 
 	return t.Clone(), nil
 }
 
-// changeTopic calls change with a topic's current settings, and stores the result.
+// changeTopic calls change with a topic's current settings, and stores the result. Calls take turns,
+// so that one does not store the settings from before another.
 func (c *conn) changeTopic(ctx context.Context, name string, validateOnly bool, change func(*v1alpha1.Topic) error) error {
+	if _, err := c.changing.Acquire(ctx, 1); err != nil {
+		return errorf(requestTimedOut, "timed out waiting for other changes of topics")
+	}
+	defer c.changing.Release(1)
 	t, err := c.currentTopic(ctx, name)
 	if err != nil {
 		return err

@@ -1,9 +1,14 @@
 package kafka
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics"
 )
 
 func init() {
@@ -46,5 +51,25 @@ func TestIncrementalAlterConfigs(t *testing.T) {
 			alter("orders", change(subtract, list, "0:1,5:5")), alter("orders", configChange{Name: "unknown", Op: remove}),
 		}, "[0 0 0 0]")
 		r.equal("lists", c.ownConfigs(), "[cleanup.policy=delete "+list+"=1:1,2:1]")
+	})
+}
+
+// slowPuts is a backend that takes a second to store a topic.
+type slowPuts struct{ Backend }
+
+func (b slowPuts) PutTopic(ctx context.Context, t *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, error) {
+	time.Sleep(time.Second)
+	return b.Backend.PutTopic(ctx, t)
+}
+
+func TestConcurrentChangesOfATopicAreAllKept(t *testing.T) {
+	serveWith(t, func(o *Options) { o.Backend = slowPuts{o.Backend} }, func(r *rig) {
+		a, b := r.dial(), r.dial()
+		a.send(alterRequest(kmsg.IncrementalAlterConfigOpSet, "retention.bytes", "5000000"))
+		b.send(alterRequest(kmsg.IncrementalAlterConfigOpSet, "retention.ms", "60000"))
+		for _, c := range []*client{a, b} {
+			r.equal("error", receive[*kmsg.IncrementalAlterConfigsResponse](c, 1).Resources[0].ErrorCode, none)
+		}
+		r.equal("settings", a.ownConfigs(), "[retention.bytes=5000000 retention.ms=60000]")
 	})
 }

@@ -124,6 +124,7 @@ type Server struct {
 	decoded                     *web.Budget // memory for the structs of requests and responses; see conn.reserveElements
 	unpackers                   *web.Budget // limits how many batches of producers are decompressed at once
 	searches                    *web.Budget // limits the concurrent searches by time, because each may decompress a batch
+	changing                    *web.Budget // one change of a topic at a time; see conn.changeTopic
 }
 
 // New returns a Server. Serve starts it.
@@ -132,6 +133,7 @@ func New(o Options) *Server {
 	s.searches, s.unpackers = web.NewBudget(maxSearches), web.NewBudget(runtime.GOMAXPROCS(0))
 	s.requests, s.arriving, s.sending = o.Shared.Budgets()
 	s.decoded = web.NewBudget(int(s.requests.Total() / 4))
+	s.changing = web.NewBudget(1)
 	s.scramKeys = newSCRAMKeys()
 	s.faults = faultsOf(o.Backend)
 	s.confirmer = newConfirmer(o)
