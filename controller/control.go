@@ -48,6 +48,13 @@ func (c *Controller) requestNode(ctx context.Context, cluster, id string, r supe
 	if err != nil {
 		return err
 	}
+	if c.owners.find(cl.Name) == nil {
+		// The cluster has just been stored. The same holder of applyMu starts its owner.
+		c.applyMu.Lock()
+		wait := c.owners.submit(cl.Name, r)
+		c.applyMu.Unlock()
+		return wait(ctx)
+	}
 	return c.owners.submit(cl.Name, r)(ctx)
 }
 

@@ -130,7 +130,6 @@ func TestChangesReachAllControllers(t *testing.T) {
 		if _, err := g.c.Cluster("demo"); err != nil {
 			t.Errorf("when apply returns: %v", err)
 		}
-		synctest.Wait() // b may have stored the copy of a background round, and still be starting its owner
 		must(t, g.b.Stop(t.Context(), "demo", "n3", true))
 		if cl := g.awaitEqual(); !cl.Spec.Nodes[2].Stopped {
 			t.Error("the stop is lost")
