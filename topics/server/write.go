@@ -36,13 +36,16 @@ func (s *session) writeLoop(ctx context.Context) error {
 	for {
 		var idle bool
 		done, idle = s.takeReplies(done[:0])
-		for _, r := range done {
+		for i, r := range done {
 			if s.srv.faults != nil {
 				s.holdAck(r)
 			}
 			s.appendReply(r)
 			if len(s.out) >= flushBytes {
 				if err := s.flush(); err != nil {
+					for _, unsent := range done[i+1:] {
+						s.release(unsent)
+					}
 					return err
 				}
 			}
