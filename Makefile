@@ -67,11 +67,19 @@ test: ## all tests; lists the slowest and the skipped ones, and installs nothing
 
 .PHONY: test-java
 test-java: ## Kafka's Java client, its tools and Spring Kafka, with Maven and JDK 17 or later; or only TESTS=ToolsTest#topics
-	WIBER_JAVA_TESTS='$(TESTS)' $(GO) test -tags long -count=1 -v -timeout 30m -run '^TestJava$$' ./cmd/e2e
+	WIBER_JAVA_TESTS='$(TESTS)' $(GO) test -tags long -count=1 -v -timeout 30m -run '^TestJava' ./cmd/e2e
 
 .PHONY: verify-kafka
 verify-kafka: ## wiberctl verify against three brokers of Apache Kafka 4 whose leader is killed: KAFKA_LIBS=kafka/libs
 	KAFKA_LIBS='$(abspath $(KAFKA_LIBS))' $(GO) test -tags long -count=1 -v -timeout 15m -run '^TestVerifyApacheKafka$$' ./cmd/e2e
+
+.PHONY: run-stress
+run-stress: ## 200 runs of "wiberctl run", 20 at a time, half of them killed: nothing may be left
+	$(GO) test -tags long -count=1 -v -timeout 30m -run '^TestManyRuns$$' ./cmd/e2e
+
+.PHONY: module
+module: ## use package wibertest from another module, through replace and a git URL
+	$(GO) test -tags long -count=1 -v -timeout 30m -run '^TestWibertestWorksThrough' ./cmd
 
 .PHONY: race
 # By default, each process sleeps for a second before it exits, and the scripts start hundreds.
