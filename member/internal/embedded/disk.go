@@ -51,8 +51,15 @@ func (d disk) Remove(name string) error {
 	return d.n.change(func() error { return d.FS.Remove(name) })
 }
 
+// Rename first removes a file that WriteFile replaces, because ext4 would otherwise write the new one
+// to the device. A kill cannot come between the two steps.
 func (d disk) Rename(from, to string) error {
-	return d.n.change(func() error { return d.FS.Rename(from, to) })
+	return d.n.change(func() error {
+		if from == to+vfs.TempSuffix {
+			_ = d.FS.Remove(to) // if that fails, Rename replaces it
+		}
+		return d.FS.Rename(from, to)
+	})
 }
 
 func (d disk) SyncDir(string) error { return nil }
