@@ -65,9 +65,6 @@ func (e *Engine) Read(s topics.Stream, from uint64, maxBytes int) ([]topics.Stor
 		return nil, backend.ErrTopicGone
 	}
 	batches, err := g.Reader().Read(s, from, maxBytes)
-	if planted.Bug == planted.FollowerSkipsBatch && from == 0 && len(batches) > 2 && !g.State().Proposing {
-		batches = append(batches[:1], batches[2:]...)
-	}
 	return batches, e.keeper.ReadFailed(g.ID(), err)
 }
 
@@ -79,6 +76,9 @@ func (e *Engine) ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topic
 		return nil, backend.ErrTopicGone
 	}
 	batches, err := g.Reader().ReadAtMost(s, from, maxBytes)
+	if planted.Bug == planted.FollowerSkipsBatch && from == 0 && len(batches) > 2 && !g.State().Proposing {
+		batches = append(batches[:1], batches[2:]...)
+	}
 	return batches, e.keeper.ReadFailed(g.ID(), err)
 }
 
