@@ -73,9 +73,15 @@ func (a *app) connectKafka(ctx context.Context, network, address string) (net.Co
 	}
 	limited, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
-	stop := context.AfterFunc(limited, func() { conn.Close() })
-	if err = logInWithSASL(conn, name, password); !stop() {
-		err = fmt.Errorf("log in: %w", context.Cause(limited))
+	return logInOrClose(limited, conn, name, password)
+}
+
+// logInOrClose logs in before ctx ends and returns conn, or else closes it.
+func logInOrClose(ctx context.Context, conn net.Conn, name, password string) (net.Conn, error) {
+	stop := context.AfterFunc(ctx, func() { conn.Close() })
+	err := logInWithSASL(conn, name, password)
+	if !stop() {
+		err = fmt.Errorf("log in: %w", context.Cause(ctx))
 	}
 	if err != nil {
 		conn.Close()
