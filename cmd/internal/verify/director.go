@@ -62,6 +62,7 @@ func (d *director) inject(spec v1alpha1.FaultSpec) (heal func()) {
 	defer cancel()
 	if _, _, err := d.cluster.API.Inject(ctx, name, spec); err != nil {
 		d.log.Warn(fmt.Errorf("inject %s: %w", spec.Action, err))
+		fault.Detail = strings.TrimPrefix(fault.Detail+", not confirmed", ", ")
 	}
 	heal = sync.OnceFunc(func() {
 		fault.Effective = d.heal(name) > 0

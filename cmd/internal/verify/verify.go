@@ -194,7 +194,8 @@ func (r *run) perform(d *director, chosen []play) {
 		r.idle(d.ctx)
 		return
 	}
-	d.await(d.cluster.Names()...)
+	// The first fault should find all clients at work.
+	awaitProgress(r.clock, r.rec, history.StuckAfter, func() bool { return d.ctx.Err() != nil || d.crashed() })
 	end := r.rec.Now() + r.Duration
 	for p, random := range schedule(r.Seed, chosen) {
 		if d.ctx.Err() != nil || d.err != nil || d.crashed() || r.rec.Now() >= end {

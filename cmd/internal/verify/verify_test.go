@@ -105,7 +105,7 @@ func TestSlowMachineIsNotStuck(t *testing.T) {
 	}{
 		{"a client that is stuck", 0, history.StuckAfter, true},
 		{"a suspended machine", time.Minute, history.StuckAfter, false},
-		{"an overloaded machine", 200 * time.Millisecond, history.StuckAfter, false},
+		{"an overloaded machine", time.Second, history.StuckAfter, false},
 		{"an interrupt", 0, hurry, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {

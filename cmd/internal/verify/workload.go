@@ -112,17 +112,20 @@ func (w *Workload) Settle(limit time.Duration, giveUp func() bool) bool {
 
 // awaitProgress records the healing, and waits as Workload.Settle describes.
 func awaitProgress(clock timesvc.Clock, rec *history.Recorder, limit time.Duration, giveUp func() bool) (progressed, conclusive bool) {
-	const every = 100 * time.Millisecond
+	const every, longestDelay = 100 * time.Millisecond, 500 * time.Millisecond
 	rec.Heal()
-	var awake time.Duration // the time waited, without the delays of this process
-	for end := clock.Mono() + limit; len(rec.Waiting()) > 0; awake += every {
+	var awake time.Duration // the time waited, without long delays of this process
+	for start, now := clock.Mono(), clock.Mono(); len(rec.Waiting()) > 0; {
 		if giveUp() {
 			return false, false
 		}
-		if clock.Mono() >= end {
+		if now-start >= limit {
 			return false, awake >= history.StuckAfter*2/3
 		}
 		pause(context.Background(), clock, every)
+		before := now
+		now = clock.Mono()
+		awake += min(now-before, longestDelay)
 	}
 	return true, true
 }
