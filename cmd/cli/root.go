@@ -154,7 +154,7 @@ nodes on this machine and prints the address of the web page.`,
 		commands []*cobra.Command
 	}{
 		{"Clusters and topics:", []*cobra.Command{a.upCommand(), a.downCommand(), a.runCommand(), a.applyCommand(), a.diffCommand(), a.editCommand(), a.patchCommand(), a.scaleCommand(), a.createCommand(), a.deleteCommand(), a.rolloutCommand(), a.recoverCommand()}},
-		{"Messages:", []*cobra.Command{a.pubCommand(), a.subCommand(), a.historyCommand(), a.resetCommand(), a.backupCommand(), a.restoreCommand(), a.migrateCommand(), a.benchCommand()}},
+		{"Messages:", []*cobra.Command{a.pubCommand(), a.subCommand(), a.historyCommand(), a.resetCommand(), a.backupCommand(), a.restoreCommand(), a.migrateCommand(), a.benchCommand(), a.verifyCommand()}},
 		{"Status and logs:", []*cobra.Command{a.statusCommand(), a.whyCommand(), a.topCommand(), a.getCommand(), a.describeCommand(), a.explainCommand(), a.eventsCommand(), a.logsCommand(), a.timeCommand(), a.waitCommand()}},
 		{"Single nodes:", []*cobra.Command{a.stopCommand(), a.startCommand(), a.restartCommand(), a.killCommand()}},
 		{"Other:", []*cobra.Command{a.controllerCommand(), a.nodeCommand(), a.passwordCommand(), a.certificateCommand(), a.completionCommand(), a.versionCommand(), help}},
