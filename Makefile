@@ -7,6 +7,7 @@ FIRST   ?= 1
 SEEDS   ?= 40
 SECONDS ?= 30
 RUNS    ?= 1
+PARALLEL ?= 4
 BENCH   ?= .
 COUNT   ?= 1
 MINUTES ?= 30
@@ -136,9 +137,13 @@ snapshot-memory: ## the heap that the snapshots of a large catalogue and shard n
 kube: ## the guide's commands with a real Kubernetes control plane from the PATH, and scaling, as root on Linux
 	$(GO) test -tags long -count=1 -v -timeout 30m -run '^Test(Guide|Scaling)OnKubernetes$$' ./cmd/e2e
 
-.PHONY: e2e
-e2e: ## real processes, killed and stopped, a line per run: RUNS=20, SEED=4711 for the first one
-	WIBER_E2E_RUNS=$(RUNS) WIBER_E2E_SEED=$(SEED) $(GO) test -count=1 -v -timeout 180m -run '^TestEndToEnd$$' ./cmd/e2e
+.PHONY: verify
+verify: ## "wiberctl verify" with many seeds, a line for each: FIRST=1 SEEDS=40 SECONDS=30, PARALLEL=4 at a time
+	WIBER_VERIFY_FIRST=$(FIRST) WIBER_VERIFY_SEEDS=$(SEEDS) WIBER_VERIFY_SECONDS=$(SECONDS) $(GO) test -tags long -count=1 -v -timeout 0 -parallel $(PARALLEL) -run '^TestVerifySeeds$$' ./cmd/e2e
+
+.PHONY: verify-planted
+verify-planted: ## "wiberctl verify" finds each of 11 planted bugs within 3 seeds, PARALLEL=4 at a time
+	$(GO) test -tags long -count=1 -v -timeout 30m -parallel $(PARALLEL) -run '^TestVerifyFindsPlantedBugs$$' ./cmd/e2e
 
 .PHONY: kill
 kill: ## nodes and the controller killed at random: SECONDS=60, SEED=4711

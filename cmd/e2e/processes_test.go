@@ -16,9 +16,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
+	"github.com/wiber/wiber/cmd/internal/verify"
+	"github.com/wiber/wiber/cmd/internal/verify/history"
+	"github.com/wiber/wiber/cmd/internal/verify/report"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/client"
-	"github.com/wiber/wiber/topics/wire"
 )
 
 // killSeconds is the number of seconds for which TestProcessesAreKilledAtRandom kills processes.
@@ -343,26 +346,20 @@ func TestProcessesAreKilledAtRandom(t *testing.T) {
 	t.Logf("seed %d", number)
 	s := newSupervisor(t, manifest{})
 	s.apply()
-	s.write("topics.yaml", topicsManifest())
-	s.run("apply", "-f", "topics.yaml")
-	h := newHistory()
-	load := startPublishers(s.cluster, h)
-	follow := s.client(client.Options{Stall: time.Second}, s.names...).
-		Subscribe(context.Background(), "alpha", client.SubscribeOptions{From: wire.Position{Kind: wire.Earliest}})
-	var followed []uint64
-	following := make(chan struct{})
-	var mu sync.Mutex
-	go func() {
-		defer close(following)
-		for follow.Next() {
-			mu.Lock()
-			followed = append(followed, follow.Message().Offset)
-			mu.Unlock()
-		}
-	}()
-	t.Cleanup(func() { follow.Close(); <-following })
+	s.run("create", "topic", "orders", "--partitions", strconv.Itoa(verify.Partitions))
+	target := &verify.Cluster{API: &apiclient.Client{Base: fmt.Sprintf("http://127.0.0.1:%d", s.gateway), Cluster: "e2e", HTTP: httpClient, Clock: clock}}
+	for _, name := range s.names {
+		node := s.answers()[name]
+		target.Nodes = append(target.Nodes, node.Listening())
+	}
+	rec := history.NewRecorder(clock, history.Setup{Seed: number, Topic: "orders", Partitions: verify.Partitions, Nodes: s.names})
+	workload, err := verify.StartWorkload(target, rec, 2000)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer workload.Stop()
 
-	nodesKilled, controllersKilled, ackedBefore := 0, 0, h.acked()
+	nodesKilled, controllersKilled, ackedBefore := 0, 0, rec.Acknowledged()
 	killNode := func(sig syscall.Signal) {
 		node := s.names[random.IntN(len(s.names))]
 		for _, pid := range s.running(node) {
@@ -403,7 +400,7 @@ func TestProcessesAreKilledAtRandom(t *testing.T) {
 			}
 		}
 	}
-	ackedDuringKills := h.acked() - ackedBefore
+	ackedDuringKills := rec.Acknowledged() - ackedBefore
 	s.answers()
 	// A node that got SIGTERM while a second node was down delays its exit until the second node is
 	// back. Wait until no node is still about to exit.
@@ -425,31 +422,22 @@ func TestProcessesAreKilledAtRandom(t *testing.T) {
 		}
 		return err
 	})
-	load.stop()
-	unknowns := h.unknown
-	settleUnknown(s.cluster, h)
-	s.awaitSettled()
-	for _, node := range s.names {
-		for _, err := range h.check(node, s.contents(node)) {
-			t.Error(err)
-		}
+	workload.Settle(history.StuckAfter, func() bool { return false })
+	for _, err := range workload.Stop() {
+		t.Error(err)
 	}
-	all := len(s.messages("n1", "alpha/0"))
-	eventually(t, 60*time.Second, "the subscription has everything, each message once", func() error {
-		mu.Lock()
-		defer mu.Unlock()
-		for i, offset := range followed {
-			if offset != uint64(i) {
-				t.Fatalf("offset %d came as number %d", offset, i)
-			}
-		}
-		if len(followed) != all {
-			return fmt.Errorf("%d of %d", len(followed), all)
-		}
-		return nil
-	})
-	fmt.Printf("killed for %d s: seed=%d nodes=%d controllers=%d acked=%d (%d during the kills) unknown=%d longest-gap=%s\n",
-		killSeconds, number, nodesKilled, controllersKilled, h.ackedCount, ackedDuringKills, unknowns, h.longestGap.Round(time.Millisecond))
+	s.awaitSettled()
+	if err := verify.ReadReplicas(target, rec, verify.Patience); err != nil {
+		t.Fatal(err)
+	}
+	record := rec.Record()
+	result := history.Check(record)
+	if result.Verdict != history.Pass {
+		report.Text(t.Output(), record, result)
+		t.Error(result.Reason)
+	}
+	fmt.Printf("killed for %d s: seed=%d nodes=%d controllers=%d acked=%d (%d during the kills) unknown=%d\n",
+		killSeconds, number, nodesKilled, controllersKilled, result.Counts.Acknowledged, ackedDuringKills, result.Counts.Unknown)
 	if nodesKilled == 0 || controllersKilled == 0 || ackedDuringKills == 0 {
 		t.Error("the run proves nothing: it acknowledged or killed nothing")
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -240,6 +241,18 @@ func (m *bench) limitTopics(bytes int) {
 			m.b.Fatalf("set the retention of %s: %s", measureTopic(i), resp.Status)
 		}
 	}
+}
+
+// load is a publisher that runs in the background.
+type load struct {
+	cancel func()
+	wg     sync.WaitGroup
+}
+
+// stop ends the publisher, and waits for it.
+func (l *load) stop() {
+	l.cancel()
+	l.wg.Wait()
 }
 
 // trickle starts a background load that publishes 16 messages to topic, waits for their
