@@ -2,14 +2,13 @@
 // and what each replica has stored.
 //
 // It does not judge the record (package history does), print it (package report), or start the
-// cluster (package scratch). It uses only the ports and APIs that any client has.
+// cluster (package scratch). It uses only the ports and APIs that any client has. It heals only its
+// own faults, and deletes only its own topic and group. Runs with real nodes are tested in cmd/e2e.
 //
 // Invariants, each with a test of the same name:
 //
-//	SeedFixesTheSchedule:        a seed always gives the same plays with the same faults.
-//	SlowMachineIsNotStuck:       time in which this process did not run is not held against a client.
-//	VerifyLeavesNothingBehind:   a run heals its own faults and deletes its own topic and group, also
-//	                             after an interrupt, and touches no others (in cmd/e2e).
+//	SeedFixesTheSchedule:  a seed always gives the same plays with the same faults.
+//	SlowMachineIsNotStuck: time in which this process did not run is not held against a client.
 //
 // Start reading at Run, and then at plays.
 package verify
