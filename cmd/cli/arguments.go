@@ -43,7 +43,6 @@ var elsewhere = byName(map[string]string{
 	"produce, publish, xadd":    `"wiberctl pub TOPIC TEXT" publishes messages`,
 	"replace":                   `"wiberctl apply -f FILE" replaces clusters and topics`,
 	"rm":                        `"wiberctl delete" deletes clusters and topics`,
-	"run":                       `"wiberctl up" starts a cluster`,
 	"stats":                     `"wiberctl top" shows what the nodes use`,
 	"tail":                      `"wiberctl sub TOPIC" follows a topic, "wiberctl logs -f NODE" the output of a node`,
 	"topic":                     `"wiberctl create topic NAME" creates a topic, "wiberctl get topics" lists them`,

@@ -5,9 +5,9 @@
 // The process that calls Start owns the cluster, also after it has replaced its program. The
 // controller creates the folder and holds the ports, so the owner has nothing to clean up.
 //
-// Invariants: when the owner exits, even by SIGKILL and during the start, the controller and the
-// nodes exit and the folder is removed (TestRunLeavesNothingBehind in cmd/e2e). If the controller is
-// killed too, the next cluster removes the folder, and nothing else (TestSweepRemovesOnlyStaleFolders).
+// When the owner exits, even by SIGKILL and during the start, the controller and the nodes exit and
+// the folder is removed; cmd/e2e tests that. If the controller is killed too, the next cluster removes
+// the folder, and nothing else (TestSweepRemovesOnlyStaleFolders).
 //
 // Start reading at Start, then at Serve.
 package scratch
