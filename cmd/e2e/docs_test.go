@@ -169,7 +169,7 @@ func (c *cluster) realPorts() *strings.Replacer {
 var otherMachine = regexp.MustCompile(`host: ([^1]|1[^2]|12[^7])`)
 
 // startsCluster matches the commands with which a page starts its own cluster.
-var startsCluster = regexp.MustCompile(`^(make run|wiberctl (up|apply) )`)
+var startsCluster = regexp.MustCompile(`^(make run|wiberctl (up|apply|run) )`)
 
 // runConsole runs the steps and checks their output. It runs them in a new folder that contains the
 // given example files, and replaces the documentation's ports with free ones. It starts a cluster

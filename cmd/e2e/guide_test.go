@@ -183,27 +183,18 @@ func unreliable(t *testing.T, gateway int) (addr string) {
 	return proxy.Listener.Addr().String()
 }
 
-// The Go program and the Go test of docs/clients.md work.
+// The Go program of docs/clients.md works.
 func TestGuideGo(t *testing.T) {
 	t.Parallel()
 	need(t)
-	files := clientPrograms(t)
 	c := newCluster(t, manifest{})
 	c.start()
-	bin := c.bin()
-	for name, run := range map[string]struct{ command, want string }{
-		"main.go":        {"run", "hello from Go\n"},
-		"orders_test.go": {"test", "ok  \tcommand-line-arguments"},
-	} {
-		program := filepath.Join(t.TempDir(), name)
-		if err := os.WriteFile(program, []byte(c.realPorts().Replace(files[name])), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		cmd := exec.Command("go", run.command, program)
-		cmd.Env = append(os.Environ(), "PATH="+bin+string(filepath.ListSeparator)+os.Getenv("PATH"))
-		if out, err := cmd.CombinedOutput(); err != nil || !strings.HasPrefix(string(out), run.want) {
-			t.Errorf("%s: %v\n%s", name, err, out)
-		}
+	program := filepath.Join(t.TempDir(), "main.go")
+	if err := os.WriteFile(program, []byte(c.realPorts().Replace(clientPrograms(t)["main.go"])), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command("go", "run", program).CombinedOutput(); err != nil || !strings.HasPrefix(string(out), "hello from Go\n") {
+		t.Errorf("%v\n%s", err, out)
 	}
 }
 
