@@ -295,6 +295,16 @@ func TestStrobedClock(t *testing.T) {
 	if err := h.said("n2", "strobe=3s@10Hz"); err != nil {
 		t.Fatal(err)
 	}
+	// The groups of a node that has started late move to it after three seconds.
+	eventually(t, 30*time.Second, "each group has its preferred leader", func() error {
+		groups, err := h.status("n2")
+		for i, g := range groups {
+			if g.Leader != h.names[i%len(h.names)] {
+				return fmt.Errorf("%s leads group %s", g.Leader, g.ID)
+			}
+		}
+		return err
+	})
 	topic := h.ledBy("n2")
 	cl := h.client(client.Options{}, h.names...)
 	terms := func() map[string]string {

@@ -129,7 +129,8 @@ func TestSlowDiskDelaysOnlyItsShards(t *testing.T) {
 	c := startEmbedded(t, map[string]int{"orders": v1alpha1.DefaultShards})
 	c.embedded.Inject(v1alpha1.FaultSpec{Action: v1alpha1.FaultSlowDisk, Nodes: []string{"n1"}, Delay: v1alpha1.MaxFaultDuration})
 	partitions, err := c.topics()
-	partitions = slices.DeleteFunc(partitions, func(p wire.TopicLine) bool { return p.Leader == "n1" })
+	// Every third shard prefers n1, and moves there if another node has won the first election.
+	partitions = slices.DeleteFunc(partitions, func(p wire.TopicLine) bool { return p.Leader == "n1" || (p.Shard+1)%3 == 0 })
 	if len(partitions) == 0 {
 		t.Fatalf("n1 leads every partition: %v", err)
 	}
