@@ -179,7 +179,7 @@ exit 7
 	if _, err := os.Stat(filepath.Join(r.work, "kept/data/n1/logs/console.log")); err != nil {
 		t.Error(err)
 	}
-	r.want(r.command("--keep", "kept", "true"), 125, "kept is not empty")
+	r.want(r.command("--keep", "kept", "true"), 125, "error: /", "kept is not empty")
 }
 
 func TestRunExplainsWhyTheCommandIsNotRun(t *testing.T) {

@@ -39,6 +39,8 @@ import (
 const (
 	// startTimeout limits Start, and each request that changes an object.
 	startTimeout = time.Minute
+	// suspectAfter is how long Start waits for the cluster before it also looks for failed nodes.
+	suspectAfter = 300 * time.Millisecond
 	// logLines is the number of lines that Logs takes from each log.
 	logLines = 30
 )
@@ -89,7 +91,7 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 	}
 	started, err := launch(ctx, r)
 	if err != nil {
-		return nil, fmt.Errorf("start the controller: %w", err)
+		return nil, err
 	}
 	if o.Clock == nil {
 		o.Clock = timesvc.NewSystem(timesvc.Skew{})
@@ -150,7 +152,7 @@ func launch(ctx context.Context, r request) (started report, err error) {
 			return started, nil
 		}
 	}
-	return started, errors.New(cmp.Or(strings.TrimPrefix(strings.TrimSpace(string(text)), "error: "), "it exited without a message"))
+	return started, errors.New(cmp.Or(strings.TrimPrefix(strings.TrimSpace(string(text)), "error: "), "the controller exited without a message"))
 }
 
 // create applies the Cluster object and waits until it is ready.
@@ -170,10 +172,13 @@ func (c *Cluster) create(ctx context.Context, spec *v1alpha1.Cluster) error {
 		if ready := v1alpha1.FindCondition(latest.Status.Conditions, v1alpha1.ClusterReady); ready != nil && ready.Status == v1alpha1.ConditionTrue {
 			return nil
 		}
-		if err := c.failure(ctx); err != nil {
-			return err
+		elapsed := clock.Mono() - began
+		if elapsed > suspectAfter {
+			if err := c.failure(ctx); err != nil {
+				return err
+			}
 		}
-		timer := clock.NewTimer(min(max((clock.Mono()-began)/16, 4*time.Millisecond), 200*time.Millisecond))
+		timer := clock.NewTimer(min(max(elapsed/16, 8*time.Millisecond), 200*time.Millisecond))
 		select {
 		case <-timer.C():
 		case <-ctx.Done(): // the next request fails
