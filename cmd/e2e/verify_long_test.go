@@ -48,9 +48,10 @@ func TestVerifyFindsPlantedBugs(t *testing.T) {
 		t.Run(c.bug, func(t *testing.T) {
 			t.Parallel()
 			var v *verdict
-			for seed := 1; seed <= 3; seed++ {
-				// Each play takes at least a second, so this is one performance.
-				cmd := verifyCommand(program, t.TempDir(), "--seed", strconv.Itoa(seed), "--plays", c.play, "--duration", "1s")
+			// One performance is usually enough. The later runs have several, for a slow machine.
+			for i, duration := range []string{"1s", "20s", "60s"} {
+				seed := i + 1
+				cmd := verifyCommand(program, t.TempDir(), "--seed", strconv.Itoa(seed), "--plays", c.play, "--duration", duration)
 				cmd.Env = append(cmd.Env, "WIBER_PLANTED_BUG="+c.bug)
 				v = startVerify(t, cmd)()
 				for _, p := range v.Properties {

@@ -47,8 +47,9 @@ func (g *group) run() {
 		wg.Go(func() {
 			// The lookup comes between two commits, because the next commit would hide a lost one.
 			for g.o.sleep(g.running, commitEvery) {
-				g.lookUp(g.running, cl)
-				g.consume(cl)
+				if g.lookUp(g.running, cl) {
+					g.consume(cl)
+				}
 			}
 		})
 	}
@@ -100,8 +101,8 @@ func (g *group) consume(cl *kgo.Client) {
 	}
 }
 
-// lookUp records the group's committed offsets, if the coordinator returns them.
-func (g *group) lookUp(ctx context.Context, cl *kgo.Client) {
+// lookUp records the group's committed offsets, and reports whether the coordinator returned them.
+func (g *group) lookUp(ctx context.Context, cl *kgo.Client) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	topic := kmsg.OffsetFetchRequestTopic{Topic: g.topic}
@@ -113,7 +114,7 @@ func (g *group) lookUp(ctx context.Context, cl *kgo.Client) {
 	start := g.rec.Now()
 	resp, err := req.RequestWith(ctx, cl)
 	if err != nil || resp.ErrorCode != 0 {
-		return
+		return false
 	}
 	span := history.Span{Start: start, End: g.rec.Now()}
 	for _, t := range resp.Topics {
@@ -123,4 +124,5 @@ func (g *group) lookUp(ctx context.Context, cl *kgo.Client) {
 			}
 		}
 	}
+	return true
 }
