@@ -52,7 +52,9 @@ verify creates and deletes only the topic and the group wiber-verify-RANDOM. Ctr
 the faults, and checks what has been recorded. The seed fixes the faults, not their timing.
 
 The exit status is 0 for a pass and 1 for a violation. It is 2 if there is no verdict: after
-an error, or if nothing was acknowledged or no fault took effect.`
+an error, if nothing was acknowledged, if a replica could not be read, or if verify was to
+inject faults and none took effect. A run with --bootstrap, or on a cluster that does not
+allow faults, can pass without them.`
 
 // verifyCommand checks the guarantees of a cluster.
 func (a *app) verifyCommand() *cobra.Command {
@@ -259,7 +261,7 @@ func (a *app) verifyKafka(ctx context.Context, f *verifyFlags) (record *history.
 	if f.Kafka.Dial, err = a.foreignDial(f.tls); err != nil {
 		return nil, err
 	}
-	f.Target, f.Seed, f.Kafka.Brokers = "the Kafka cluster at "+strings.Join(f.bootstrap, ","), 0, f.bootstrap
+	f.Target, f.Kafka.Brokers = "the Kafka cluster at "+strings.Join(f.bootstrap, ","), f.bootstrap
 	f.Log.Progress(fmt.Sprintf("verifying %s for %s, acks=%s", f.Target, f.Duration, f.acks))
 	return verify.RunKafka(ctx, f.Options, f.acks == "1")
 }

@@ -91,7 +91,7 @@ func (r *Recorder) Finish(a Attempt, o Outcome, receipt wire.Receipt, err error)
 	defer r.mu.Unlock()
 	p := &r.record.Publishes[a.index]
 	p.End, p.Outcome, p.Receipt, p.Err = r.Now(), o, receipt, err
-	if o == Acknowledged {
+	if o == Acknowledged && !p.Again {
 		r.acknowledged++
 	}
 }
@@ -104,7 +104,7 @@ func (r *Recorder) NewSession(client int) {
 	r.counters[client].session++
 }
 
-// Acknowledged returns the number of attempts that have been acknowledged.
+// Acknowledged returns the number of messages whose first attempt has been acknowledged.
 func (r *Recorder) Acknowledged() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 type summary struct {
 	Verdict    string      `json:"verdict"`
 	Reason     string      `json:"reason"`
-	Seed       uint64      `json:"seed"`
+	Seed       *uint64     `json:"seed,omitempty"` // nil for a foreign cluster, which gets no faults
 	Target     string      `json:"target"`
 	Topic      string      `json:"topic"`
 	Partitions int         `json:"partitions"`
@@ -81,9 +81,12 @@ type operation struct {
 
 func summarize(r *history.Record, res *history.Result) *summary {
 	s := &summary{
-		Verdict: res.Verdict.String(), Reason: res.Reason, Seed: r.Seed, Target: r.Target, Topic: r.Topic, Partitions: r.Partitions,
+		Verdict: res.Verdict.String(), Reason: res.Reason, Target: r.Target, Topic: r.Topic, Partitions: r.Partitions,
 		Acks: "all", Seconds: seconds(r.End), Counts: counts(res.Counts),
 		Faults: []fault{}, Violations: []violation{}, Unchecked: append([]string{}, res.Unchecked...), // never null
+	}
+	if !r.Foreign {
+		s.Seed = &r.Seed
 	}
 	if r.LeaderAcks {
 		s.Acks = "1"

@@ -58,7 +58,11 @@ func Text(w io.Writer, r *history.Record, res *history.Result) error {
 	n := s.Counts
 	line("Messages: %s acknowledged, %s refused, %s unknown, %s stored; duplicates suppressed: %s", number(n.Acknowledged), number(n.Refused), number(n.Unknown), number(n.Stored), number(n.Suppressed))
 	line("Reads: %s, deliveries: %s, commits: %s, faults: %d, leader changes: %d", number(n.Reads), number(n.Deliveries), number(n.Commits), n.Faults, n.LeaderChanges)
-	line("%s: %s (seed %d, %.0fs)", strings.ToUpper(s.Headline()), s.Reason, s.Seed, s.Seconds)
+	seed := ""
+	if s.Seed != nil {
+		seed = fmt.Sprintf("seed %d, ", *s.Seed)
+	}
+	line("%s: %s (%s%.0fs)", strings.ToUpper(s.Headline()), s.Reason, seed, s.Seconds)
 	if err := table.Flush(); err != nil {
 		return err
 	}
