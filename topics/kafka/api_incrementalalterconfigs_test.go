@@ -3,7 +3,7 @@ package kafka
 import (
 	"context"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -54,19 +54,29 @@ func TestIncrementalAlterConfigs(t *testing.T) {
 	})
 }
 
-// slowPuts is a backend that takes a second to store a topic.
-type slowPuts struct{ Backend }
+// heldPuts is a backend that stores no topic until resumec is closed.
+type heldPuts struct {
+	Backend
+	resumec chan struct{}
+}
 
-func (b slowPuts) PutTopic(ctx context.Context, t *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, error) {
-	time.Sleep(time.Second)
+func (b *heldPuts) PutTopic(ctx context.Context, t *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, error) {
+	<-b.resumec
 	return b.Backend.PutTopic(ctx, t)
 }
 
 func TestConcurrentChangesOfATopicAreAllKept(t *testing.T) {
-	serveWith(t, func(o *Options) { o.Backend = slowPuts{o.Backend} }, func(r *rig) {
+	held := new(heldPuts)
+	hold := func(o *Options) {
+		held.Backend, held.resumec = o.Backend, make(chan struct{})
+		o.Backend = held
+	}
+	serveWith(t, hold, func(r *rig) {
 		a, b := r.dial(), r.dial()
 		a.send(alterRequest(kmsg.IncrementalAlterConfigOpSet, "retention.bytes", "5000000"))
 		b.send(alterRequest(kmsg.IncrementalAlterConfigOpSet, "retention.ms", "60000"))
+		synctest.Wait()
+		close(held.resumec)
 		for _, c := range []*client{a, b} {
 			r.equal("error", receive[*kmsg.IncrementalAlterConfigsResponse](c, 1).Resources[0].ErrorCode, none)
 		}
