@@ -42,7 +42,7 @@ func TestVerifyFindsPlantedBugs(t *testing.T) {
 		{planted.FollowerSkipsBatch, "diverged", "quiet"},
 		{planted.ReadWithoutQuorum, "stale", "stale-leader"},
 		{planted.ResumeSkipsOne, "delivery", "restart-all"},
-		{planted.CommitBeforeSaved, "commit", "slow-disks"},
+		{planted.CommitBeforeSaved, "commit", "leader-returns-last"},
 		{planted.AckBeforeFsync, "crash", "leader-returns-last"},
 	} {
 		t.Run(c.bug, func(t *testing.T) {

@@ -168,7 +168,7 @@ func refusedBatches(s scene) {
 }
 
 // slowDisks finds wrong answers about writes that are still pending. They take longer than the
-// publishers over HTTP wait, and the group reads its offsets in the meantime.
+// publishers over HTTP wait.
 func slowDisks(s scene) {
 	s.inject(slow(v1alpha1.FaultSlowDisk, s.between(400, 600), s.nodes...))
 	s.hold(s.between(2500, 3500))

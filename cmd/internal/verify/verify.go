@@ -37,7 +37,7 @@ const (
 	Partitions = 4
 
 	minRate, maxRate = 100, 100_000
-	// maxMessages limits the memory of a run, whose record grows by about 1 KB for each message.
+	// maxMessages limits the memory of a run, whose record grows by about 1.5 KB for each message.
 	maxMessages = 2_000_000
 	// progressEvery is the time between two progress lines of a run without faults.
 	progressEvery = 5 * time.Second
