@@ -108,7 +108,7 @@ func Run(ctx context.Context, o Options) error {
 	// before the next line replaces o.Listen with the IP address.
 	hosts := append(slices.Clone(o.AllowedHosts), o.Listen)
 	o.Listen = listener.Addr().String()
-	st, err := datadir.OpenStore(o.State, o.Clock, o.Logger)
+	st, err := datadir.OpenStore(o.State, store.Options{Clock: o.Clock, NoSync: o.Temporary}, o.Logger)
 	if err != nil {
 		return err
 	}

@@ -292,7 +292,7 @@ func launch(t *testing.T, o Options) (c *Controller, stop func(), err error) {
 	t.Helper()
 	o.key, err = readKey(o)
 	must(t, err)
-	st, err := datadir.OpenStore(o.State, o.Clock, o.Logger)
+	st, err := datadir.OpenStore(o.State, store.Options{Clock: o.Clock}, o.Logger)
 	must(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	c = newController(ctx, o, st, revision.Programs{Own: o.Executable})

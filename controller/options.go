@@ -51,8 +51,9 @@ type Options struct {
 	// because the original may disappear: "go run" deletes the binary that it has built. Default:
 	// this program.
 	Executable string
-	// RunInPlace starts nodes from Executable without copying it. It is for short-lived clusters.
-	RunInPlace bool
+	// Temporary is for a controller that is never restarted. It starts nodes from Executable without
+	// copying it, and does not sync its own database. The nodes sync as usual.
+	Temporary bool
 	// DefaultCluster is the cluster that a request to /cluster/start creates if no cluster exists.
 	// If DefaultCluster is nil, such a request is rejected. The data root of this cluster may be
 	// relative to the working folder.

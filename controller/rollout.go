@@ -16,7 +16,7 @@ import (
 // installPrograms copies the controller's program into the state folder, and removes the earlier ones
 // that no node runs and no undo needs.
 func installPrograms(o Options, st *store.Store) (revision.Programs, error) {
-	if o.RunInPlace {
+	if o.Temporary {
 		return revision.Programs{Own: o.Executable}, nil
 	}
 	clusters, _, err := store.List[v1alpha1.Cluster](st, v1alpha1.KindCluster, "")

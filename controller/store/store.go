@@ -107,6 +107,8 @@ const (
 type Options struct {
 	// Clock provides creation and deletion times. Default: the machine's clock.
 	Clock timesvc.Clock
+	// NoSync makes writes faster, but a power failure may damage the file.
+	NoSync bool
 
 	newUID func() string // lets tests choose the uids; by default they are random UUIDs
 }
@@ -149,7 +151,7 @@ func Open(path string, o Options) (*Store, error) {
 	if err := check(path); err != nil {
 		return nil, err
 	}
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: time.Second})
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: time.Second, NoSync: o.NoSync})
 	if errors.Is(err, bbolterrors.ErrTimeout) {
 		return nil, fmt.Errorf("store: %s is in use by another process", path)
 	}

@@ -109,7 +109,7 @@ func runController(ctx context.Context, r request, f folder, version string) err
 	}
 	access.TrustLoopback()
 	return controller.Run(ctx, controller.Options{
-		Listen: address, State: f.state(), Executable: r.Executable, RunInPlace: true, Version: version,
+		Listen: address, State: f.state(), Executable: r.Executable, Temporary: true, Version: version,
 		Processes: processes, Logger: slog.New(slog.NewTextHandler(log, nil)),
 		Listening: func(string) {
 			// The owner reads until the pipe is closed. If the write fails, it has given up.

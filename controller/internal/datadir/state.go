@@ -12,23 +12,22 @@ import (
 	"github.com/wiber/wiber/config/dataroot"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
-	"github.com/wiber/wiber/timesvc"
 )
 
 // OpenStore opens the controller's database. A damaged file is moved aside and replaced by an empty
 // one. ClusterFiles.Recover then restores the clusters.
-func OpenStore(state string, clock timesvc.Clock, log *slog.Logger) (*store.Store, error) {
+func OpenStore(state string, o store.Options, log *slog.Logger) (*store.Store, error) {
 	path := filepath.Join(state, "controller.db")
-	st, err := store.Open(path, store.Options{Clock: clock})
+	st, err := store.Open(path, o)
 	if !errors.Is(err, store.ErrDamaged) {
 		return st, err
 	}
-	aside := path + ".damaged-" + clock.Now().UTC().Format("20060102T150405.000Z")
+	aside := path + ".damaged-" + o.Clock.Now().UTC().Format("20060102T150405.000Z")
 	if rerr := os.Rename(path, aside); rerr != nil {
 		return nil, fmt.Errorf("controller: %w; cannot move it aside: %w", err, rerr)
 	}
 	log.Error("the controller's state is damaged and was moved aside; restoring clusters from their files", "err", err, "path", aside)
-	return store.Open(path, store.Options{Clock: clock})
+	return store.Open(path, o)
 }
 
 // CheckState returns an error if a controller must not use a state folder, because it belongs to a
