@@ -23,8 +23,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Real Kafka clients work with a cluster of three nodes. Only the subtests that need the controller
-// or signals use processes.
+// Real Kafka clients work with a cluster of three nodes. The subtests share that cluster to save
+// time.
 func TestKafkaClients(t *testing.T) {
 	t.Parallel()
 	need(t)
@@ -35,27 +35,27 @@ func TestKafkaClients(t *testing.T) {
 			clients = append(clients, k)
 		})
 	}
-	subtests := map[string]func(*testing.T){}
-	for name, test := range map[string]func(*testing.T, *kafkaCluster){
-		"codecs":       testKafkaCodecs,
-		"protocols":    testSameMessagesInEveryProtocol,
-		"kadm":         testKadm,
-		"sarama admin": testSaramaAdmin,
-		"cooperative":  testCooperativeRebalance,
-		"static":       testStaticMember,
-	} {
-		subtests[name] = func(t *testing.T) { test(t, startEmbedded(t, nil).forKafka(t, clients)) }
-	}
-	subtests["processes"] = func(t *testing.T) {
-		c := newCluster(t, manifest{})
-		c.start()
-		t.Run("transactions", func(t *testing.T) { testTransactionsAreRefused(t, c.forKafka(t, clients)) })
-		t.Run("failover", func(t *testing.T) { testKafkaFailover(t, c.forKafka(t, clients)) })
-	}
-	together(t, subtests)
+	c := newCluster(t, manifest{})
+	c.start()
+	t.Run("healthy", func(t *testing.T) {
+		subtests := map[string]func(*testing.T){}
+		for name, test := range map[string]func(*testing.T, *kafkaCluster){
+			"codecs":       testKafkaCodecs,
+			"protocols":    testSameMessagesInEveryProtocol,
+			"kadm":         testKadm,
+			"sarama admin": testSaramaAdmin,
+			"transactions": testTransactionsAreRefused,
+			"cooperative":  testCooperativeRebalance,
+			"static":       testStaticMember,
+		} {
+			subtests[name] = func(t *testing.T) { test(t, c.forKafka(t, clients)) }
+		}
+		together(t, subtests)
+	})
+	t.Run("failover", func(t *testing.T) { testKafkaFailover(t, c.forKafka(t, clients)) })
 }
 
-// kafkaCluster is one subtest's handle on a cluster. It has its own context and its own
+// kafkaCluster is one subtest's handle on the shared cluster. It has its own context and its own
 // Kafka connections.
 type kafkaCluster struct {
 	cluster
@@ -70,9 +70,6 @@ func (c *cluster) forKafka(t *testing.T, clients []kafkaClient) *kafkaCluster {
 	var brokers []string
 	for _, node := range c.names {
 		brokers = append(brokers, fmt.Sprintf("%s:%d", c.host, c.port[node]+300))
-	}
-	if c.embedded != nil {
-		brokers = c.embedded.Brokers()
 	}
 	k := &kafkaCluster{cluster: *c, ctx: limited(t), brokers: strings.Join(brokers, ","), clients: clients}
 	k.t = t
@@ -204,7 +201,7 @@ func testSameMessagesInEveryProtocol(t *testing.T, c *kafkaCluster) {
 		Created        int64
 	}
 	c.createTopic("mixed", 1)
-	url := c.embedded.URLs()[0] + "/topics/mixed/messages"
+	url := fmt.Sprintf("http://127.0.0.1:%d/topics/mixed/messages", c.gateway)
 	var want []message
 	add := func(name string) message {
 		m := message{Offset: len(want), Key: "key-" + name, ID: "id-" + name, Value: name + compressible}
@@ -324,12 +321,9 @@ func testKadm(t *testing.T, c *kafkaCluster) {
 	c.check(err)
 	_, err = admin.DeleteTopic(ctx, name)
 	c.check(err)
-	eventually(t, 10*time.Second, "the topic is deleted", func() error {
-		if left, err := c.topics(); err != nil || len(left) > 0 {
-			return fmt.Errorf("the topics are %v: %v", left, err)
-		}
-		return nil
-	})
+	if out := c.run("get", "topics"); strings.Contains(out, name) {
+		t.Errorf("the topic was not deleted:\n%s", out)
+	}
 }
 
 func testSaramaAdmin(t *testing.T, c *kafkaCluster) {
