@@ -35,8 +35,12 @@ type link struct {
 
 	failing bool   // the last dial failed, and this was logged
 	refusal string // the last logged reason why a connection was refused; empty after a successful dial
+	slow    int    // how often the time for the next handshake is doubled; see dial
 	buf     []byte
 }
+
+// maxSlow limits link.slow.
+const maxSlow = 2
 
 // flushBytes is how much encoded data flush collects before each write.
 const flushBytes = 1 << 20
@@ -94,8 +98,11 @@ func (l *link) dial(ctx context.Context) (*peerConn, error) {
 		return nil, fmt.Errorf("transport: connect to node %s: %w", l.t.name(l.node), err)
 	}
 	LimitSilence(raw)
-	ctx, cancel := context.WithTimeout(ctx, l.t.opts.dialTimeout)
+	// An overloaded peer gets more time after each handshake that fails. Otherwise the retries could
+	// use up its processor time without ever completing.
+	ctx, cancel := context.WithTimeout(ctx, l.t.opts.dialTimeout<<l.slow)
 	defer cancel()
+	l.slow = min(l.slow+1, maxSlow)
 	conn, err := l.secure(ctx, raw)
 	if err != nil {
 		_ = raw.Close()
@@ -144,7 +151,7 @@ func (l *link) dial(ctx context.Context) (*peerConn, error) {
 		return nil, fmt.Errorf("transport: connect to node %s: %w", l.t.name(l.node), net.ErrClosed)
 	}
 	ok = true
-	l.failing, l.refusal = false, ""
+	l.failing, l.refusal, l.slow = false, "", 0
 	l.t.log(slog.LevelInfo, "peer connected", "peer", l.t.name(l.node), "addr", addr)
 	return pc, nil
 }
