@@ -227,5 +227,9 @@ func wallWarning(ahead time.Duration, clocks []wire.ClockLine) string {
 	if slices.ContainsFunc(clocks, func(l wire.ClockLine) bool { return l.Test }) {
 		advice = "Nodes run with WIBER_TEST_CLOCK: restart them without it, one at a time, with wiberctl restart"
 	}
-	return fmt.Sprintf("the cluster's time is %s %s this machine's clock. %s", ahead.Abs().Round(100*time.Millisecond), side, advice)
+	precision := 100 * time.Millisecond
+	if ahead.Abs() > 30*time.Minute {
+		precision = time.Minute // the last digits would show only how long the request took
+	}
+	return fmt.Sprintf("the cluster's time is %s %s this machine's clock. %s", ahead.Abs().Round(precision), side, advice)
 }
