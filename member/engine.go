@@ -105,6 +105,8 @@ type EngineConfig struct {
 	// Level is the highest feature level that the node offers. Default: topics.HighestLevel(). A
 	// lower one simulates an older program.
 	Level topics.Level
+
+	fullByFault func() bool // see storage.Config.FullByFault
 }
 
 // heartbeatTicks is the number of ticks between a leader's heartbeats. It is low enough that one lost

@@ -297,12 +297,33 @@ func TestFullDiskRefusesPublishesUntilItHeals(t *testing.T) {
 	c := startFaulty(t, 1)
 	v := dialNode(t, c.Cluster, "n1")
 	heal := c.inject(v1alpha1.FaultSpec{Action: v1alpha1.FaultFullDisk, Nodes: []string{"n1"}})
-	eventually(t, 20*time.Second, func() bool {
-		got := v.ask("PUB orders x")
-		return strings.HasPrefix(got, "-ERR") && strings.Contains(got, "disk")
-	})
+	if got := v.ask("PUB orders x"); !strings.HasPrefix(got, "-ERR") {
+		t.Fatalf("the first publish: %s", got)
+	}
+	eventually(t, 20*time.Second, func() bool { return strings.Contains(v.ask("PUB orders x"), "disk full") })
 	heal()
+	for _, p := range statusOf(t, c.Cluster, "n1").Problems {
+		if p.Reason == v1alpha1.EventDiskFull {
+			t.Errorf("after the fault: %s", p.Message)
+		}
+	}
 	eventually(t, 20*time.Second, func() bool { return strings.HasPrefix(v.ask("PUB orders x"), "+ACK") })
+}
+
+// One of the pairs leaves the leader with space, so that it proposes the publish.
+func TestFullDisksOfAMajorityStopTheNextPublish(t *testing.T) {
+	c := startFaulty(t, 3)
+	for _, full := range [][]string{{"n1", "n2"}, {"n1", "n3"}, {"n2", "n3"}, {"n1", "n2", "n3"}} {
+		heal := c.inject(v1alpha1.FaultSpec{Action: v1alpha1.FaultFullDisk, Nodes: full})
+		conn := c.publishers()["text"]()
+		must(t, conn.SetReadDeadline(time.Now().Add(500*time.Millisecond)))
+		if got, _ := io.ReadAll(conn); strings.Contains(string(got), "+ACK") {
+			t.Errorf("with %v full: %s", full, got)
+		}
+		heal()
+		v := dialNode(t, c.Cluster, "n1")
+		eventually(t, 20*time.Second, func() bool { return strings.HasPrefix(v.ask("PUB orders x"), "+ACK") })
+	}
 }
 
 func TestFaultsOfTheNetwork(t *testing.T) {
@@ -398,6 +419,7 @@ func TestFaultRoutes(t *testing.T) {
 	}
 	want(askHTTP(t, n1, "PUT", "/v1/faults/a", pause), "200", `"Active"`)
 	want(askHTTP(t, n1, "DELETE", "/v1/faults/a", ""), "200", `"hits":1`)
+	want(askHTTP(t, n1, "PUT", "/v1/faults/full", `{"spec":{"action":"FullDisk","nodes":["n1"]}}`), "200", `"hits":1`)
 	want(askHTTP(t, n1, "PUT", "/v1/faults/b", pause), "200", `"Active"`)
 	must(t, node.end(t)) // a paused node drains
 }

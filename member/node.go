@@ -544,6 +544,7 @@ func (n *node) startEngine() (err error) {
 		Logger: n.log, Nodes: spec.Nodes,
 		DedupIDs: uint64(spec.DedupIDs), AutoCreateTopics: spec.AutoCreateTopics, Retention: catalogue.Retention(spec.Retention), ReadOnly: readOnly,
 		AutoCreatePartitions: spec.AutoCreatePartitions, ScrubInterval: spec.ScrubInterval.Duration(), Memory: spec.Memory, Rescue: n.o.Rescue,
+		fullByFault: n.faults.DiskFull,
 	})
 	if err != nil {
 		return refusal(fmt.Errorf("start from %s: %w", n.dir, err))

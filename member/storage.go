@@ -19,7 +19,7 @@ func (e *Engine) startKeeper() (err error) {
 		ID: e.id, Start: e.session.Start, Layout: e.layout,
 		FS: f.fs, Dir: f.dir, Meta: f.meta, Log: c.Log,
 		Send: func(to uint64, m transport.Message) { c.Transport.Send(to, m) },
-		Mono: c.Mono, WakeSettle: c.WakeSettle,
+		Mono: c.Mono, WakeSettle: c.WakeSettle, FullByFault: c.fullByFault,
 		Level: e.Level, AllowLevel: e.levels.allow, QueueBytes: func() int { return e.limits().leader },
 		Logger: c.Logger, Limited: e.limited,
 		MemoryBytes: int64(cmp.Or(c.Memory, v1alpha1.DefaultMemory)), ScrubInterval: c.ScrubInterval, ReadOnly: c.ReadOnly,

@@ -15,6 +15,12 @@ func (h *Hooks) FS(fsys vfs.FS) vfs.FS {
 	return disk{fsys, h}
 }
 
+// DiskFull reports whether a fault makes the disk appear full. A node measures its free space only now
+// and then, so it also calls DiskFull to follow the fault without a delay. h may be nil.
+func (h *Hooks) DiskFull() bool {
+	return h != nil && h.table.state.Load().find(v1alpha1.FaultFullDisk, "") != nil
+}
+
 // Unwrap returns the file system that was passed to Hooks.FS, or else fsys itself.
 func Unwrap(fsys vfs.FS) vfs.FS {
 	if d, ok := fsys.(disk); ok {
@@ -44,7 +50,7 @@ func (d disk) WriteFile(name string, data []byte) error {
 }
 
 func (d disk) Free(dir string) (uint64, error) {
-	if d.h.table.state.Load().hit(v1alpha1.FaultFullDisk, "") != nil {
+	if d.h.DiskFull() {
 		return 0, nil
 	}
 	return d.FS.Free(dir)

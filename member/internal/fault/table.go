@@ -166,7 +166,7 @@ func (t *Table) startLocked(f *fault) {
 	if slices.Contains(active, f) {
 		return
 	}
-	if f.spec.Action == v1alpha1.FaultPause {
+	if f.spec.Action == v1alpha1.FaultPause || f.spec.Action == v1alpha1.FaultFullDisk {
 		f.hits.Store(1)
 	}
 	t.setLocked(append(slices.Clone(active), f))

@@ -79,6 +79,8 @@ type Config struct {
 	AllowLevel func(topics.Level) error
 	// QueueBytes returns how many bytes of requests the leader of one group may queue.
 	QueueBytes func() int
+	// FullByFault reports whether an injected fault makes FS appear full. It may be nil.
+	FullByFault func() bool
 
 	Logger  *slog.Logger
 	Limited *slog.Logger // a rate-limited logger, for log lines that peers and clients can trigger

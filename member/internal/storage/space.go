@@ -54,7 +54,9 @@ const (
 )
 
 // DiskFull reports whether this node has no space for new messages.
-func (k *Keeper) DiskFull() bool { return k.space.full.Load() }
+func (k *Keeper) DiskFull() bool { return k.space.full.Load() || k.fullByFault() }
+
+func (k *Keeper) fullByFault() bool { return k.c.FullByFault != nil && k.c.FullByFault() }
 
 // Append writes records to the log, and syncs it. After wal.ErrNoSpace it must be called again later
 // with the same records. After any other error the process must exit.
@@ -145,7 +147,7 @@ func (k *Keeper) reserveBytes() (freeing, copying, finishing int64) {
 
 // measureSpace updates whether the disk is full, and returns the free space plus the reserve.
 func (k *Keeper) measureSpace() int64 {
-	s := &k.space
+	s, injected := &k.space, k.fullByFault()
 	free, err := k.c.FS.Free(k.c.Dir)
 	if err != nil {
 		return 0 // the folder was removed, which is reported elsewhere
@@ -155,6 +157,9 @@ func (k *Keeper) measureSpace() int64 {
 	s.available = available
 	fit, was := (available-s.reserve)/k.log.FirstSegmentBytes(), s.full.Load()
 	full := fit < fullBelow || was && fit < freeFrom || k.c.Mono() < s.failing
+	if injected || k.fullByFault() {
+		full = was // the measurement is false, and must not outlast the fault
+	}
 	s.full.Store(full)
 	s.mu.Unlock()
 	if full && !was {
@@ -199,7 +204,8 @@ func (k *Keeper) mayFetch(g *replica) bool {
 // the shard. The leader then stops proposing publishes. This node accepts the publishes that were
 // already proposed, as long as it keeps enough room for the work of freeing space. It must accept
 // them because space is freed by Drop and Trim commands, and these cannot commit before the
-// publishes that precede them in the log.
+// publishes that precede them in the log. The exception does not apply to an injected fault, which
+// ends by itself, and must stop the very next publish.
 func (k *Keeper) DropsAppend(m transport.Message) bool {
 	g := k.dropping(m.Group)
 	if g == nil {
@@ -221,7 +227,7 @@ func (k *Keeper) dropping(group uint64) *replica {
 	if !k.DiskFull() {
 		return nil
 	}
-	if g := k.byID[group]; g != nil && !(g.Status().NoSpace && k.space.leaves(100)) {
+	if g := k.byID[group]; g != nil && (k.fullByFault() || !g.Status().NoSpace || !k.space.leaves(100)) {
 		return g
 	}
 	return nil
