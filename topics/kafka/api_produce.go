@@ -206,6 +206,9 @@ func refusalCode(err error) wire.Code {
 	if e, ok := errors.AsType[*wire.Error](err); ok {
 		return e.Code
 	}
+	if e, ok := errors.AsType[injectedError](err); ok {
+		return e.counted()
+	}
 	e, _ := errors.AsType[*codedError](err)
 	switch {
 	case errors.Is(err, batch.ErrTooLarge):

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics/wire"
 )
 
 // faultHooks apply injected faults; see member/internal/fault.
@@ -78,7 +79,25 @@ func (f faults) refusal(req kmsg.Request) injected {
 	if c == none {
 		return injected{}
 	}
-	return injected{errorf(c, "the error was injected by a fault"), only}
+	return injected{injectedError{&codedError{c, "the error was injected by a fault"}}, only}
+}
+
+// injectedError is the error of a request that a fault has failed.
+type injectedError struct{ *codedError }
+
+func (e injectedError) Unwrap() error { return e.codedError }
+
+// counted returns the code under which the metrics count a real error of this kind, or else Internal.
+func (e injectedError) counted() wire.Code {
+	if e.code == topicAuthorizationFailed {
+		return wire.Denied
+	}
+	for _, c := range []wire.Code{wire.NoTopic, wire.BadTopic, wire.TooLarge, wire.Gap, wire.Fenced, wire.NoQuorum, wire.Timeout} {
+		if wireCodes[c] == e.code {
+			return c
+		}
+	}
+	return wire.Internal
 }
 
 // beforeResponse returns nil, or a function that waits and then reports whether to send the
