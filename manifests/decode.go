@@ -385,6 +385,8 @@ func (d *decoder) structure(n *yaml.Node, v reflect.Value, path string, depth in
 			var size v1alpha1.Size
 			d.text(d.resolve(value, at), &size, at)
 			field.SetInt(int64(size))
+		} else if f.Tag.Get("written") == "code" && d.resolve(value, at).Tag == "!!int" {
+			field.SetString(d.resolve(value, at).Value)
 		} else {
 			d.value(value, field, at, depth+1)
 		}

@@ -25,6 +25,15 @@ func TestFaultGetsItsDefaults(t *testing.T) {
 	}
 }
 
+func TestKafkaErrorMayBeANumber(t *testing.T) {
+	for written, want := range map[string]int16{`19`: 19, `"19"`: 19, `-1`: -1} {
+		object, err := DecodeObject(v1alpha1.KindFault, faultWith("action: KafkaError, error: "+written))
+		if err != nil || object.(*v1alpha1.Fault).Spec.ErrorCode() != want {
+			t.Errorf("%s: got %v, %v", written, object, err)
+		}
+	}
+}
+
 func TestInvalidFaults(t *testing.T) {
 	for spec, want := range map[string]string{
 		"action: kill":                                   `spec.action: is "kill"; supported values: Kill, Pause,`,

@@ -47,7 +47,7 @@ type FaultSpec struct {
 	// Count is the number of requests that the fault affects on each node. Default: no limit.
 	Count int `json:"count,omitempty" written:"positive"`
 	// Error is the name or number of the error code for KafkaError, such as NOT_ENOUGH_REPLICAS.
-	Error string `json:"error,omitempty"`
+	Error string `json:"error,omitempty" written:"code"`
 }
 
 // FaultAction is the kind of a fault.
@@ -102,7 +102,7 @@ type FaultStatus struct {
 	// Remaining is the time until the fault ends, as of the response.
 	Remaining Duration `json:"remaining,omitempty"`
 	// Hits is how often the fault has had an effect: the number of requests, writes or packets that
-	// it has delayed, dropped or failed. Kill and Pause count once for each node.
+	// it has delayed, dropped or failed. Kill, Pause and FullDisk count once for each node.
 	Hits int64 `json:"hits"`
 	// Message names a node that has not confirmed the fault, or says why the fault has ended.
 	Message string `json:"message,omitempty"`

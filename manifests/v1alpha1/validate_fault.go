@@ -67,7 +67,7 @@ func (s *FaultSpec) Validate() FieldErrors {
 	}
 	if used("spec.error", s.Error != "", a == FaultKafkaError) {
 		if s.ErrorCode() == 0 {
-			errs.add("spec.error", "%q is not a known Kafka error; use a name such as NOT_ENOUGH_REPLICAS, or a code such as \"19\"", s.Error)
+			errs.add("spec.error", "%q is not a known Kafka error; use a name such as NOT_ENOUGH_REPLICAS, or a code such as 19", s.Error)
 		}
 	} else if a == FaultKafkaError {
 		errs.add("spec.error", "is required for the action %s, for example NOT_ENOUGH_REPLICAS", a)
