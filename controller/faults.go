@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/internal/faults"
@@ -63,6 +64,7 @@ func (b faultBackend) PutFault(ctx context.Context, cluster string, f *v1alpha1.
 			return apiserver.Put{}, err
 		}
 	}
+	warnings := b.topicWarnings(ctx, cl.Name, f)
 	if err := b.c.owners.submit(cl.Name, r)(ctx); err != nil {
 		return apiserver.Put{}, err
 	}
@@ -70,7 +72,25 @@ func (b faultBackend) PutFault(ctx context.Context, cluster string, f *v1alpha1.
 	if published, _ := b.Fault(cl.Name, f.Name); published != nil && published.UID == object.UID {
 		object = published // it has the resourceVersion
 	}
-	return apiserver.Put{Object: object, Result: r.Result, Warnings: r.Warnings}, nil
+	return apiserver.Put{Object: object, Result: r.Result, Warnings: append(warnings, r.Warnings...)}, nil
+}
+
+// topicCheckTimeout limits how long a fault waits for a warning, because other faults may keep the
+// nodes from responding.
+const topicCheckTimeout = time.Second
+
+// topicWarnings returns a warning if f is limited to a topic that does not exist. That is no error,
+// because the topic may be created later.
+func (b faultBackend) topicWarnings(ctx context.Context, cluster string, f *v1alpha1.Fault) []string {
+	if f.Spec.Topic == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, topicCheckTimeout)
+	defer cancel()
+	if _, err := b.c.Topic(ctx, cluster, f.Spec.Topic); v1alpha1.ReasonOf(err) != v1alpha1.ReasonNotFound {
+		return nil
+	}
+	return []string{fmt.Sprintf("topic %q does not exist; fault %s has no effect until it is created", f.Spec.Topic, f.Name)}
 }
 
 // leader returns the node that leads the partition in f's LeaderOf, or "" if there is none.

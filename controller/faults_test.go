@@ -77,6 +77,25 @@ func TestLeaderOfIsResolvedOnce(t *testing.T) {
 	})
 }
 
+func TestFaultForAMissingTopicGetsAWarning(t *testing.T) {
+	story(t, func(t *testing.T, w *world) {
+		w.nodes.topic = func(_ string, r nodeapi.Request, _ any) (http.Header, error) {
+			if r.Name == "nope" {
+				return nil, &nodeapi.Error{Status: http.StatusNotFound, Code: "NO_TOPIC"}
+			}
+			return nil, nil
+		}
+		w.running(allowFaults)
+		for topic, want := range map[string]string{"": "", "orders": "", "nope": `topic "nope" does not exist; fault xnope has no effect until it is created`} {
+			put, err := w.inject("x"+topic, v1alpha1.FaultSpec{Action: v1alpha1.FaultDropResponse, Topic: topic})
+			must(t, err)
+			if got := strings.Join(put.Warnings, "\n"); got != want {
+				t.Errorf("topic %q: got %q, want %q", topic, got, want)
+			}
+		}
+	})
+}
+
 func TestNextControllerStartsAKilledNode(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(func(c *v1alpha1.Cluster) { c.Spec.AllowFaults, c.Spec.RestartPolicy = true, v1alpha1.RestartNever })
