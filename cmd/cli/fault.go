@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests"
@@ -64,15 +65,25 @@ The last three affect all nodes by default. The others need nodes or --leader-of
 			if cmd.Flags().Changed("count") && f.Spec.Count == 0 {
 				return usage(cmd, errors.New("--count: must not be 0; omit it for no limit"))
 			}
+			generated := f.Name == ""
 			if err := cmp.Or(completeFault(f, args), a.checkApplyFlags(cmd, o)); err != nil {
 				return usage(cmd, err)
+			}
+			if generated && o.dryRun != "client" && a.surveyor == nil {
+				return a.createNumbered(cmd.Context(), o, f)
 			}
 			return a.applyDocuments(cmd.Context(), o, []manifests.Document{{Object: f}})
 		},
 	}
 	flags, s := cmd.Flags(), &f.Spec
-	flags.DurationVar((*time.Duration)(&s.Duration), "for", s.Duration.Duration(), "how long the fault lasts, at most 10m")
-	flags.StringVar(&f.Name, "name", "", "the `name` of the fault (default: its action and nodes, such as partition-n1)")
+	flags.DurationVar((*time.Duration)(&s.Duration), "for", s.Duration.Duration(), "how long the fault lasts, at most 10m; also --duration")
+	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "duration" { // the field's name in a manifest
+			return "for"
+		}
+		return pflag.NormalizedName(name)
+	})
+	flags.StringVar(&f.Name, "name", "", "the `name` of the fault (default: its action and nodes, such as partition-n1, and a number if that is in use)")
 	flags.StringVar(&s.LeaderOf, "leader-of", "", "instead of NODE: the node that leads this `topic/partition` now")
 	flags.StringSliceVar(&s.Peers, "peers", nil, "the `nodes` at the other end of a partition or delay (default: all others)")
 	flags.BoolVar(&s.OneWay, "one-way", false, "affect only the traffic to the peers")
@@ -90,6 +101,38 @@ The last three affect all nodes by default. The others need nodes or --leader-of
 	complete(cmd, "topic", a.completeName(v1alpha1.KindTopic))
 	complete(cmd, "request", oneOf(string(v1alpha1.RequestProduce), string(v1alpha1.RequestFetch), string(v1alpha1.RequestOffsetCommit)))
 	return cmd
+}
+
+// createNumbered creates a fault with a generated name, and adds a number while that is in use. It
+// tries the names instead of listing them, so that concurrent commands do not collide either.
+func (a *app) createNumbered(ctx context.Context, o applyOptions, f *v1alpha1.Fault) error {
+	s, query, base := a.controller(), o.query(), f.Name
+	s.Timeout = o.timeout
+	if o.dryRun == "server" {
+		query.Set("dryRun", "All")
+	}
+	for number := 2; ; number++ {
+		answer, err := s.Put(ctx, f, query)
+		switch refused, _ := errors.AsType[*apiclient.RefusedError](err); {
+		case refused != nil && refused.Reason == string(v1alpha1.ReasonAlreadyExists):
+			f.Name = faultName(base, "-"+strconv.Itoa(number))
+		case err != nil:
+			return err
+		case o.dryRun == "server":
+			return a.dryRun(ctx, s, []manifests.Document{{Object: f}}, o.query())
+		default:
+			a.warn(answer.Warnings())
+			done := results{app: a}
+			done.add(f, answer.Body, answer.Result())
+			return done.flush()
+		}
+	}
+}
+
+// faultName appends a suffix to a name, which it shortens if the result would be too long.
+func faultName(name, suffix string) string {
+	const longest = 63
+	return strings.TrimRight(name[:min(len(name), longest-len(suffix))], "-") + suffix
 }
 
 // notInName matches what a topic's name may contain, but a fault's may not.
@@ -112,13 +155,15 @@ func completeFault(f *v1alpha1.Fault, args []string) error {
 		f.Spec.Nodes = append(f.Spec.Nodes, strings.Split(strings.TrimPrefix(arg, "node/"), ",")...)
 	}
 	if f.Name == "" {
-		const longest = 63
 		words := slices.Concat([]string{faultActions[i]}, f.Spec.Nodes, []string{cmp.Or(f.Spec.LeaderOf, f.Spec.Topic)})
-		name := notInName.ReplaceAllString(strings.ToLower(strings.Join(words, "-")), "-")
-		f.Name = strings.TrimRight(name[:min(len(name), longest)], "-")
+		f.Name = faultName(notInName.ReplaceAllString(strings.ToLower(strings.Join(words, "-")), "-"), "")
 	}
 	f.Default()
-	if errs := f.Validate(); len(errs) > 0 {
+	errs := f.Validate()
+	if len(f.Spec.Nodes) == 0 && slices.ContainsFunc(errs, func(e v1alpha1.FieldError) bool { return e.Field == "spec.nodes" }) {
+		return fmt.Errorf(`specify the nodes or --leader-of, as in "wiberctl create fault %s n1"`, faultActions[i])
+	}
+	if len(errs) > 0 {
 		return errors.New(faultFlags.Replace(errs.Error()))
 	}
 	return nil
