@@ -83,6 +83,8 @@ func TestFaultsAlwaysHeal(t *testing.T) {
 				b.t.Errorf("%s: the log has\n%s", c.reason, log)
 			}
 			time.Sleep(Lease + time.Second)
+			b.mu.Lock()
+			defer b.mu.Unlock()
 			if !b.closed && len(b.leased) > 0 {
 				b.t.Errorf("%s: the fault is not forgotten", c.reason)
 			}
