@@ -82,6 +82,26 @@ const (
 	GroupTermIgnored = "group_term_ignored"
 	// LevelIgnored (topics): a leader writes the newest entry format, whatever the feature level is.
 	LevelIgnored = "level_ignored"
+	// CopyAtOldCursor (topics): a copy is accepted although it does not begin at the cursor of the
+	// current pass.
+	CopyAtOldCursor = "copy_at_old_cursor"
+	// PreviousPassFreed (topics): all copies of the previous pass count as dead as soon as the next
+	// pass begins.
+	PreviousPassFreed = "previous_pass_freed"
+	// CursorNotSaved (topics): checkpoints omit the cursor of a pass, so a restart forgets it.
+	CursorNotSaved = "cursor_not_saved"
+	// StaleCut (topics): a cut is applied although its offsets were copied after it was computed.
+	StaleCut = "stale_cut"
+
+	// WindowNotChecked (member/internal/clean): the cleaner does not look for newer messages beyond
+	// its window, so a replaced value can outlive the tombstone of its key.
+	WindowNotChecked = "window_not_checked"
+	// TombstoneDroppedAtOnce (member/internal/clean): a tombstone is dropped by the first pass that
+	// reaches it.
+	TombstoneDroppedAtOnce = "tombstone_dropped_at_once"
+	// LastBatchCleaned (member/internal/clean): a pass also rewrites the partition's last batch, so
+	// a partition can end in a gap.
+	LastBatchCleaned = "last_batch_cleaned"
 
 	// AssignedBeforeSaved (topics/kafka): the members of a consumer group get their assignment
 	// before it is stored in the log.
