@@ -45,7 +45,7 @@ func (e *TimeError) Error() string {
 func Admit(b Batch, rules Rules, reserve func(bytes int) bool) error {
 	l := defaultLimits
 	l.recordBytes = rules.RecordBytes
-	if err := l.checkHeader(b); err != nil {
+	if err := l.checkHeader(b, Batch.Whole); err != nil {
 		return err
 	}
 	records := []byte(b[HeaderBytes:])
@@ -58,7 +58,7 @@ func Admit(b Batch, rules Rules, reserve func(bytes int) bool) error {
 		}
 		l.recordBytes = MaxUnpackedBytes // as in Kafka, the topic limits only the compressed size
 	}
-	lowest, highest, err := walk(records, b.Count(), b.baseTimestamp(), l.recordBytes)
+	lowest, highest, err := b.walk(records, l.recordBytes)
 	if err != nil {
 		return err
 	}

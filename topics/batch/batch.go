@@ -1,4 +1,4 @@
-// Package batch builds, checks and reads Kafka record batches, version 2.
+// Package batch builds, checks, reads and filters Kafka record batches, version 2.
 //
 // A batch is the unit that Wiber stores. Readers get the same bytes that were written to the log.
 //
@@ -91,9 +91,16 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type Batch []byte
 
 // Whole reports whether the header is valid and describes exactly the bytes of b. It does not check
-// the records.
-func (b Batch) Whole() bool {
-	return len(b) >= HeaderBytes && b[atMagic] == magic && b.size() == len(b) && b.Count() >= 1 && b.Count()-1 == b.lastOffsetDelta()
+// the records. A batch with gaps is not Whole.
+func (b Batch) Whole() bool { return b.framed() && b.Count() == b.Offsets() }
+
+// WholeWithGaps is like Whole, but also accepts a batch from which Keep has removed records.
+func (b Batch) WholeWithGaps() bool {
+	return b.framed() && (b.Count() == b.Offsets() || b.Count() < b.Offsets() && b.Offsets() <= MaxRecords)
+}
+
+func (b Batch) framed() bool {
+	return len(b) >= HeaderBytes && b[atMagic] == magic && b.size() == len(b) && b.Count() >= 1
 }
 
 // Intact reports whether the batch matches the checksum in its header.
@@ -101,6 +108,10 @@ func (b Batch) Intact() bool { return b.sum() == b.crc() }
 
 // Count returns the number of records.
 func (b Batch) Count() int { return b.int32(atCount) }
+
+// Offsets returns the number of offsets from the batch's base to its last record. It exceeds Count if
+// the batch has gaps.
+func (b Batch) Offsets() int { return b.lastOffsetDelta() + 1 }
 
 // Compressed reports whether the records are compressed.
 func (b Batch) Compressed() bool { return b.codec() != uncompressed }
@@ -142,7 +153,7 @@ func (b Batch) Before(ms int64) bool {
 	return int64(binary.BigEndian.Uint64(b[atMaxTimestamp:])) >= 0 && b.MaxTimestamp() < ms
 }
 
-// Place sets the offset of the first record and the leader epoch. The checksum does not cover them.
+// Place sets the base offset and the leader epoch. The checksum does not cover them.
 func (b Batch) Place(offset uint64, leaderEpoch int32) {
 	binary.BigEndian.PutUint64(b, offset)
 	binary.BigEndian.PutUint32(b[atLeaderEpoch:], uint32(leaderEpoch))
@@ -176,8 +187,8 @@ type Record struct {
 	Headers []Header // all headers except the one that holds ID
 	// Timestamp is in milliseconds since 1970.
 	Timestamp int64
-	// OffsetDelta is the record's offset relative to the first record of the batch. The Iterator sets
-	// it.
+	// OffsetDelta is the record's offset relative to the batch's base offset. The Iterator sets it.
+	// In a batch with gaps, it can be higher than the record's position.
 	OffsetDelta int32
 }
 

@@ -34,6 +34,9 @@ var defaultLimits = limits{bytes: MaxBytes, records: MaxRecords, recordBytes: Ma
 // wraps ErrCorrupt, ErrUnsupported or ErrTooLarge.
 func Check(b []byte) error { return defaultLimits.check(b) }
 
+// CheckWithGaps is like Check, but also accepts a batch from which Keep has removed records.
+func CheckWithGaps(b []byte) error { return defaultLimits.checkBatch(b, Batch.WholeWithGaps) }
+
 // CheckMessages is like Check, and also limits the size of each record as defined by Record.Bytes.
 // The records of a compressed batch are not decompressed, so for such a batch the limit applies
 // only to the average compressed size of a record.
@@ -48,16 +51,19 @@ func CheckMessages(b []byte, recordBytes int) error {
 // count.
 const recordOverhead = 128
 
-func (l limits) check(b Batch) error {
-	err := l.checkHeader(b)
+func (l limits) check(b Batch) error { return l.checkBatch(b, Batch.Whole) }
+
+func (l limits) checkBatch(b Batch, whole func(Batch) bool) error {
+	err := l.checkHeader(b, whole)
 	if err == nil && !b.Compressed() {
-		_, _, err = walk(b[HeaderBytes:], b.Count(), 0, l.recordBytes)
+		_, _, err = b.walk(b[HeaderBytes:], l.recordBytes)
 	}
 	return err
 }
 
-// checkHeader checks everything that does not need the records.
-func (l limits) checkHeader(b []byte) error {
+// checkHeader checks everything that does not need the records. whole is Batch.Whole or
+// Batch.WholeWithGaps.
+func (l limits) checkHeader(b []byte, whole func(Batch) bool) error {
 	if len(b) > l.bytes {
 		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooLarge, len(b), l.bytes)
 	}
@@ -78,7 +84,7 @@ func (l limits) checkHeader(b []byte) error {
 		return err
 	}
 	count := h.Count()
-	if !h.Whole() {
+	if !whole(h) {
 		return fmt.Errorf("%w: %d records with last offset delta %d", ErrCorrupt, count, h.lastOffsetDelta())
 	}
 	if count > l.records {
@@ -112,9 +118,10 @@ func checkAttributes(a uint16) error {
 	return nil
 }
 
-// walk checks that p contains exactly count records with consecutive offsets. It returns the range of
-// their timestamps, given the batch's base timestamp.
-func walk(p []byte, count int, base int64, recordBytes int) (lowest, highest int64, err error) {
+// walk checks that p, the decompressed records of b, has as many records as the header states, and
+// that their offset deltas ascend to the header's last one. It returns the range of their timestamps.
+func (b Batch) walk(p []byte, recordBytes int) (lowest, highest int64, err error) {
+	count, last, base, previous := b.Count(), b.lastOffsetDelta(), b.baseTimestamp(), -1
 	lowest, highest = math.MaxInt64, math.MinInt64
 	for i := range count {
 		body, rest, err := splitRecord(p)
@@ -126,9 +133,11 @@ func walk(p []byte, count int, base int64, recordBytes int) (lowest, highest int
 		if err != nil {
 			return 0, 0, fmt.Errorf("record %d: %w", i, err)
 		}
-		if int(r.OffsetDelta) != i {
-			return 0, 0, fmt.Errorf("%w: record %d has offset delta %d", ErrCorrupt, i, r.OffsetDelta)
+		delta, following := int(r.OffsetDelta), count-1-i
+		if delta <= previous || delta > last-following || following == 0 && delta != last {
+			return 0, 0, fmt.Errorf("%w: record %d has offset delta %d", ErrCorrupt, i, delta)
 		}
+		previous = delta
 		if size > recordBytes {
 			return 0, 0, fmt.Errorf("%w: record %d has %d bytes, the limit is %d", ErrTooLarge, i, size, recordBytes)
 		}

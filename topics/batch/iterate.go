@@ -38,7 +38,7 @@ func IterateReserved(b Batch, maxBytes int, reserve func(bytes int) bool) Iterat
 	it := Iterator{rest: b[HeaderBytes:], base: b.baseTimestamp(), left: b.Count(), count: b.Count()}
 	if b.Compressed() {
 		if it.rest, it.err = (unpacker{maxBytes: maxBytes, reserve: reserve}).unpack(b.codec(), it.rest); it.err == nil {
-			_, _, it.err = walk(it.rest, it.count, it.base, maxBytes)
+			_, _, it.err = b.walk(it.rest, maxBytes)
 		}
 		it.unpacked = cap(it.rest)
 	}

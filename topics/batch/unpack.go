@@ -176,9 +176,13 @@ const (
 	xerialHeaderBytes = 16
 )
 
+func isXerial(p []byte) bool {
+	return len(p) >= xerialHeaderBytes && bytes.HasPrefix(p, []byte(xerialMagic))
+}
+
 // eachSnappyBlock calls f for each block, until f returns an error.
 func eachSnappyBlock(p []byte, f func(block []byte) error) error {
-	if len(p) < xerialHeaderBytes || !bytes.HasPrefix(p, []byte(xerialMagic)) {
+	if !isXerial(p) {
 		return f(p)
 	}
 	for p = p[xerialHeaderBytes:]; len(p) > 0; {
