@@ -75,6 +75,10 @@ type Publisher interface {
 }
 
 // Reader reads messages and follows partitions.
+//
+// Key compaction leaves gaps: offsets from a partition's first to its next that have no message. They
+// may be between batches, inside a batch, and at either end of the partition. So only the first
+// offset, as Bounds returns it after a read, tells whether messages have expired.
 type Reader interface {
 	// Barrier waits until this node may answer a read of the given groups. For a linearizable read,
 	// it waits until the node has applied everything that was acknowledged before the call. For a
@@ -96,13 +100,14 @@ type Reader interface {
 	// oldest one.
 	Extent(s topics.Stream) (topics.Extent, error)
 	// Seek returns the offset of the first record with a timestamp of at least ts, or the
-	// next offset if there is none. It may read from disk.
+	// next offset if there is none, or an offset in the gap before that. It may read from disk.
 	Seek(s topics.Stream, ts uint64) (offset uint64, err error)
-	// Read returns applied batches in offset order. The first batch contains offset from, and more
-	// follow up to a total size of about maxBytes. The result is empty if from is at or past the end.
-	// Read may access the disk.
+	// Read returns applied batches in offset order. The first batch has the first message at or
+	// after offset from, and more follow up to a total size of about maxBytes. The result is empty if
+	// there is no such message. Read may access the disk.
 	Read(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error)
-	// ReadBack is like Read, but in descending order. The first batch contains offset until-1.
+	// ReadBack is like Read, but in descending order. The first batch is the last that begins
+	// below offset until.
 	ReadBack(s topics.Stream, until uint64, maxBytes int) ([]topics.StoredBatch, error)
 
 	// Watch calls wake whenever new batches become readable in the partition, and when its topic is

@@ -68,6 +68,8 @@ type partition struct {
 	batches   []topics.StoredBatch
 	next      uint64
 	first     uint64
+	passes    uint32 // calls of Compact and Skip
+	lostEnd   uint64 // the offsets below it cannot be read; see Lose
 	ids       map[string]wire.Receipt
 	producers map[string]producer
 }
@@ -290,12 +292,13 @@ func (f *Fake) Trim(topic string, partition uint32, first uint64) {
 	p.batches = slices.DeleteFunc(p.batches, func(b topics.StoredBatch) bool { return b.Next() <= first })
 }
 
-// Lose discards all messages of a partition and sets its next offset.
+// Lose discards all messages of a partition and sets its next offset. Reading them then fails with
+// topics.ErrNotStored.
 func (f *Fake) Lose(topic string, partition uint32, next uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	p := f.partitionLocked(topic, partition)
-	p.batches, p.next = nil, next
+	p.batches, p.next, p.lostEnd = nil, next, next
 }
 
 // Damage makes the batch at an offset unreadable.

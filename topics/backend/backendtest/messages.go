@@ -99,10 +99,10 @@ func (f *Fake) BeginEpoch(_ context.Context, s topics.Stream, producer string, _
 	return of.epoch, of.before + 1, nil
 }
 
-// holds reports whether the batch at an offset of p has the same content as b.
+// holds reports whether the batch at an offset of p has the same content as b, or was removed.
 func (f *Fake) holds(p *partition, offset uint64, b []byte) bool {
 	i := sort.Search(len(p.batches), func(i int) bool { return p.batches[i].Base >= offset })
-	return batch.ContentHash(p.batches[i].Batch, f.Max) == batch.ContentHash(b, f.Max)
+	return i == len(p.batches) || p.batches[i].Base != offset || batch.ContentHash(p.batches[i].Batch, f.Max) == batch.ContentHash(b, f.Max)
 }
 
 // place returns the topic and partition of a publish, in the form used in replies.
@@ -122,7 +122,7 @@ func (f *Fake) storeLocked(s topics.Stream, b []byte, ts uint64) wire.Receipt {
 	f.now++
 	f.index[group]++
 	f.last[group] = ts
-	count := batch.Batch(b).Count()
+	count := batch.Batch(b).Offsets()
 	r := wire.Receipt{Partition: int(s.Partition), Ack: wire.Ack{
 		Offset: part.next, Stamp: wire.Stamp{TS: ts, Lamport: f.now - Start}, Term: 1, Index: f.index[group], Synced: 2, Replicas: 3,
 	}}
@@ -199,6 +199,9 @@ func (f *Fake) Read(s topics.Stream, from uint64, maxBytes int) ([]topics.Stored
 	if p == nil {
 		return nil, backend.ErrTopicGone
 	}
+	if max(from, p.first) < p.lostEnd {
+		return nil, topics.ErrNotStored
+	}
 	i := sort.Search(len(p.batches), func(i int) bool {
 		return p.batches[i].Base+uint64(p.batches[i].Count) > from
 	})
@@ -221,6 +224,9 @@ func (f *Fake) ReadBack(s topics.Stream, until uint64, maxBytes int) ([]topics.S
 		return nil, backend.ErrTopicGone
 	}
 	i := sort.Search(len(p.batches), func(i int) bool { return p.batches[i].Base >= until })
+	if i == 0 && p.first < min(until, p.lostEnd) {
+		return nil, topics.ErrNotStored
+	}
 	var out []topics.StoredBatch
 	for size := 0; i > 0; i-- {
 		if size += len(p.batches[i-1].Batch); len(out) > 0 && size > maxBytes {
