@@ -428,33 +428,34 @@ func TestDrainCompletesRequests(t *testing.T) {
 	st.say("", "PUB a 0", "SUB a s", "PING")
 	st.expect("", "+ACK a 0", "+SUB s", "PONG")
 	st.fake.Hold()
-	st.say("", "PUB a 1", "PUBN a 1 tag=t", "2", "HISTORY a")
-	st.fake.WaitHeld(2)
+	st.say("", "PUB a 1", "PUBN a 1 tag=t", "2", "HISTORY a", "PUB a 3")
+	st.fake.WaitHeld(3) // so the server has read HISTORY too
 	drained := make(chan struct{})
 	go func() { st.stop(); close(drained) }()
 	if line, _ := st.step("Sidle: ?"); line != "Sidle: <EOF>" {
 		t.Fatalf("an idle connection heard %q", line)
 	}
 	st.conns["idle"].Close()
-	st.fake.Release()
-	// The subscription may or may not deliver the two messages before the drain stops it, so its
-	// lines are ignored.
+	st.fake.ReleaseOne(0)
+	st.fake.ReleaseOne(0)
+	// The subscription may or may not deliver the messages before the drain stops it, so its lines
+	// are ignored.
 	var got []string
-	for len(got) == 0 || !strings.HasPrefix(got[len(got)-1], "+END") {
+	for !slices.Contains(got, "<EOF>") {
 		line := st.hear("", 1)[0]
 		if strings.HasPrefix(line, "MSG a s ") {
 			st.hear("", 1)
 			continue
 		}
+		if strings.HasPrefix(line, "+END") {
+			st.fake.Release()
+		}
 		got = append(got, line)
 	}
 	slices.Sort(got[:2])
-	want := []string{"+ACK a 1", "+ACK a 2", "MSG a - 0", "0", "MSG a - 1", "1", "MSG a - 2", "2", "+END a n=3 next=3 as_of=1795341600000003"}
+	want := []string{"+ACK a 1", "+ACK a 2", "MSG a - 0", "0", "MSG a - 1", "1", "MSG a - 2", "2", "+END a n=3 next=3 as_of=1795341600000003", "+ACK a 3", "<EOF>"}
 	if !slices.Equal(got, want) {
 		t.Fatalf("heard %q", got)
-	}
-	if line, _ := st.step("S: ?"); line != "S: <EOF>" {
-		t.Fatalf("heard %q", line)
 	}
 	st.conns[""].Close()
 	<-drained
