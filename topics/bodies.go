@@ -176,6 +176,9 @@ type TopicChange struct {
 	// If SetAnnotations is set, Annotations replaces the topic's annotations.
 	SetAnnotations bool
 	Annotations    []Annotation
+	// A Spec without a compaction policy keeps the topic's, unless RemoveCompaction is set. A program
+	// that does not know the policy thus cannot expose the topic to retention.
+	RemoveCompaction bool
 }
 
 // NewCreate returns the request that creates a topic. If the topic already exists, the result has
@@ -198,7 +201,13 @@ func (c *TopicChange) fields(x *coder) {
 	if x.bool(&c.SetAnnotations); c.SetAnnotations {
 		x.annotations(&c.Annotations)
 	}
+	if x.optional(c.setsCompaction()) {
+		c.Spec.Compaction.fields(x)
+		c.RemoveCompaction = !c.Spec.Compacted()
+	}
 }
+
+func (c *TopicChange) setsCompaction() bool { return c.Spec.Compacted() || c.RemoveCompaction }
 
 func (x *coder) annotations(as *[]Annotation) {
 	n := uint16(len(*as))
@@ -216,6 +225,7 @@ func (a *Annotation) fields(x *coder) {
 	x.str(&a.Value, maxAnnotationBytes)
 }
 
+// fields leaves out Compaction, which is at the end of the command or record.
 func (s *Spec) fields(x *coder) {
 	x.u32(&s.Partitions)
 	x.u64(&s.AgeUS, &s.Bytes, &s.Messages, &s.DedupWindowUS)

@@ -164,6 +164,9 @@ func (c *Catalogue) put(e *Entry, cmd *Command, r *Result) {
 	switch {
 	case !cmd.read(&t, r):
 		return
+	case t.setsCompaction() && EntryLevel(e.Data) < CompactionLevel:
+		r.Code = Malformed
+		return
 	case !c.formed:
 		r.Code = NotFormed
 		return
@@ -215,6 +218,9 @@ func (c *Catalogue) insert(rec *topicRecord) {
 
 // change changes a topic if necessary, and returns its current record.
 func (c *Catalogue) change(e *Entry, rec *topicRecord, t TopicChange, r *Result) *topicRecord {
+	if !t.setsCompaction() {
+		t.Spec.Compaction = rec.spec.Compaction
+	}
 	grows := t.Spec.Partitions > rec.spec.Partitions
 	annotated := t.SetAnnotations && !slices.Equal(t.Annotations, rec.annotations)
 	switch {
@@ -229,7 +235,7 @@ func (c *Catalogue) change(e *Entry, rec *topicRecord, t TopicChange, r *Result)
 	}
 	rec = c.modify(rec)
 	r.Effect = Configured
-	if grows || t.Spec.DedupWindowUS != rec.spec.DedupWindowUS || t.Spec.Retention != rec.spec.Retention {
+	if grows || t.Spec.DedupWindowUS != rec.spec.DedupWindowUS || t.Spec.Retention != rec.spec.Retention || t.Spec.Compaction != rec.spec.Compaction {
 		c.wait(rec, e.Index)
 	}
 	annotations := rec.annotations

@@ -54,6 +54,9 @@ func (t *topicRecord) value(x *coder) {
 	x.u32(&t.partitions)
 	x.u64(&t.window)
 	repeated(x, &t.earlier, MaxEarlier, (*earlier).fields)
+	if x.optional(t.spec.Compacted()) {
+		t.spec.Compaction.fields(x)
+	}
 }
 
 func (e *earlier) fields(x *coder) {

@@ -94,7 +94,7 @@ func (x *Expiry) keep(s Stream) Retention {
 	if !ok {
 		return Retention{}
 	}
-	return t.Spec.Retention.Or(x.defaults).finite()
+	return t.Spec.Limits(x.defaults).finite()
 }
 
 // finite returns r with 0 for each limit that is turned off, so that it causes no checks. Such limits

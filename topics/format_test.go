@@ -56,7 +56,7 @@ func goldenEntry(t testing.TB) []byte {
 	add(KindForm, NewForm(Form{ClusterInfo{[16]byte{9}, 4}, []Node{{Name: "n1", RaftID: 1, UID: [16]byte{1}}, {Name: "n2", RaftID: 2, UID: [16]byte{}}}}).Body)
 	add(KindEnter, NewEnter(Enter{"n2", [16]byte{2}}).Body)
 	add(KindCreate, NewCreate(TopicChange{Name: "orders", Spec: DefaultSpec, SetAnnotations: true, Annotations: []Annotation{PublishAnnotation}}).Body)
-	add(KindPut, NewPut(TopicChange{Name: "orders", Spec: Spec{3, Retention{1, 2, 3}, 4, 5, true}}).Body)
+	add(KindPut, NewPut(TopicChange{Name: "orders", Spec: Spec{3, Retention{1, 2, 3}, 4, 5, true, Compaction{}}}).Body)
 	add(KindDelete, NewDelete(Delete{"orders", 5}).Body)
 	add(KindConfirm, NewConfirm(Confirm{5, 78}).Body)
 	add(KindReplace, NewReplace(Replace{"n2", [16]byte{2}, [16]byte{3}}).Body)

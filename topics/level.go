@@ -24,11 +24,15 @@ var levels = [...]Formats{
 	3: {Entry: 11, State: 10, NodeFile: 3},
 	4: {Entry: 12, State: 11, NodeFile: 4},
 	5: {Entry: 13, State: 12, NodeFile: 5},
+	6: {Entry: 14, State: 13, NodeFile: 6},
 }
 
 // KafkaLevel is the level from which commands that come from Kafka clients are applied as Apache
 // Kafka applies them. docs/internals/formats/levels.md lists the differences.
 const KafkaLevel Level = 5
+
+// CompactionLevel is the level from which topics can be compacted.
+const CompactionLevel Level = 6
 
 // HighestLevel returns the highest level that this program supports.
 func HighestLevel() Level { return Level(len(levels) - 1) }

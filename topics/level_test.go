@@ -8,7 +8,7 @@ import (
 
 // Clusters have stored data at these levels, so their rows must stay as they are.
 func TestLevelsNeverChange(t *testing.T) {
-	for level, want := range map[Level]Formats{1: {9, 8, 1}, 2: {10, 9, 2}, 3: {11, 10, 3}, 4: {12, 11, 4}, 5: {13, 12, 5}} {
+	for level, want := range map[Level]Formats{1: {9, 8, 1}, 2: {10, 9, 2}, 3: {11, 10, 3}, 4: {12, 11, 4}, 5: {13, 12, 5}, 6: {14, 13, 6}} {
 		if got := level.Formats(); got != want {
 			t.Errorf("level %d has the formats %+v, want %+v", level, got, want)
 		}

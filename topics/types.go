@@ -130,6 +130,7 @@ type Spec struct {
 	DedupWindowUS   uint64
 	MaxMessageBytes uint32 // limit for the total size of a message's payload, key and headers
 	DeleteData      bool   // set if the topic's deletionPolicy is Delete rather than Retain
+	Compaction      Compaction
 }
 
 // Retention limits how long the messages of a partition are kept. Messages are removed in whole

@@ -36,7 +36,7 @@ const (
 	format = "wiber-node"
 	// newestVersion is the version of the highest feature level. All versions have the same layout:
 	// a higher one only keeps programs out of the folder that cannot read its other files.
-	newestVersion = 5
+	newestVersion = 6
 )
 
 var (
