@@ -32,6 +32,8 @@ type TopicSpec struct {
 	// Retention limits how long messages are kept. Limits that are not set default to the
 	// cluster's.
 	Retention Retention `json:"retention,omitzero"`
+	// Compaction makes the topic keep only the newest message of each key. It needs feature level 6.
+	Compaction Compaction `json:"compaction,omitzero"`
 }
 
 // Retention limits how long the messages of a partition are kept. The oldest messages are removed
@@ -124,7 +126,8 @@ const (
 // TopicStatus is the state of a topic, as seen by the node that answered the request.
 type TopicStatus struct {
 	// Retention holds the limits that are in effect. Each one comes from the topic's spec if it is
-	// set there, and otherwise from the cluster's spec. Limits that are turned off are not set.
+	// set there, and otherwise from the cluster's spec. Limits that are turned off are not set. A
+	// compacted topic has none of the cluster's, and with the policy Compact none at all.
 	Retention Retention `json:"retention,omitzero"`
 	// Partitions are sorted by number.
 	Partitions []PartitionStatus `json:"partitions,omitempty"`

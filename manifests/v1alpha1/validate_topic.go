@@ -26,6 +26,7 @@ func (s *TopicSpec) Validate() FieldErrors {
 	inRange(&errs, "spec.maxMessageBytes", s.MaxMessageBytes, 1, MaxMessageBytes)
 	oneOf(&errs, "spec.deletionPolicy", s.DeletionPolicy, DeletionRetain, DeletionDelete)
 	s.Retention.validate(&errs)
+	s.validateCompaction(&errs)
 	return errs
 }
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
-	"strings"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member/internal/group"
@@ -100,13 +100,13 @@ func (c *Copy) grown(ctx context.Context, t *topics.Topic) (*topics.Topic, error
 
 // PutTopic is backend.Topics.PutTopic.
 func (c *Copy) PutTopic(ctx context.Context, t *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, error) {
-	var old *v1alpha1.Topic
-	if t.Annotations != nil { // it replaces the stored ones, except for Kafka's settings
+	// What is stored then depends on the settings that Kafka clients have stored.
+	if t.Annotations != nil || t.Spec.Compaction.Policy != "" {
 		if err := c.Barrier(ctx); err != nil {
 			return nil, 0, err
 		}
-		old, _ = c.TopicObject(t.Name)
 	}
+	old, _ := c.TopicObject(t.Name)
 	return c.putTopic(ctx, old, t, topics.NewPut)
 }
 
@@ -116,13 +116,12 @@ func (c *Copy) CreateTopic(ctx context.Context, t *v1alpha1.Topic) (*v1alpha1.To
 }
 
 func (c *Copy) putTopic(ctx context.Context, old, t *v1alpha1.Topic, request func(topics.TopicChange) topics.Request) (*v1alpha1.Topic, topics.Effect, error) {
-	change := topics.TopicChange{Name: t.Name, Spec: topicSpec(t.Spec)}
-	if t.Annotations != nil {
-		change.SetAnnotations = true
-		for k, v := range t.WithStoredAnnotations(old).Annotations {
-			change.Annotations = append(change.Annotations, topics.Annotation{Key: k, Value: v})
-		}
-		slices.SortFunc(change.Annotations, func(a, b topics.Annotation) int { return strings.Compare(a.Key, b.Key) })
+	change, err := newChange(old, t)
+	if err == nil && t.Spec.Compacted() {
+		err = c.checkCompactionLevel(ctx)
+	}
+	if err != nil {
+		return nil, 0, err
 	}
 	r, err := c.commit(ctx, request(change))
 	switch r.Code {
@@ -142,6 +141,37 @@ func (c *Copy) putTopic(ctx context.Context, old, t *v1alpha1.Topic, request fun
 		return nil, 0, backend.ErrTopicGone
 	}
 	return after, r.Effect, nil
+}
+
+// newChange returns the command that replaces the topic old by t. For a new topic, old is nil.
+func newChange(old, t *v1alpha1.Topic) (topics.TopicChange, error) {
+	stored := t.AsStored(old)
+	if stored.Spec.Compacted() { // it may have settings that t omits
+		if errs := stored.Spec.Validate(); len(errs) > 0 {
+			return topics.TopicChange{}, &backend.RefusedError{Reason: errs.Error()}
+		}
+	}
+	if t.Spec.Compaction.Policy == "" {
+		stored.Spec.Compaction = v1alpha1.Compaction{} // Apply keeps it, even if old is outdated
+	}
+	change := topics.TopicChange{Name: t.Name, Spec: topicSpec(stored.Spec), SetAnnotations: t.Annotations != nil,
+		RemoveCompaction: t.Spec.Compaction.Policy == v1alpha1.CompactionNone && old != nil && old.Spec.Compacted()}
+	if change.SetAnnotations {
+		for _, key := range slices.Sorted(maps.Keys(stored.Annotations)) {
+			change.Annotations = append(change.Annotations, topics.Annotation{Key: key, Value: stored.Annotations[key]})
+		}
+	}
+	return change, nil
+}
+
+// checkCompactionLevel returns an error if the cluster cannot compact topics yet.
+func (c *Copy) checkCompactionLevel(ctx context.Context) error {
+	if c.groups.Level() < topics.CompactionLevel { // this node may not have applied the raise yet
+		if err := c.Barrier(ctx); err != nil {
+			return err
+		}
+	}
+	return c.groups.CheckLevel("compaction", topics.CompactionLevel)
 }
 
 // DeleteTopic is backend.Topics.DeleteTopic. It first waits until this node's catalogue is up to date,
@@ -166,8 +196,8 @@ func (c *Copy) DeleteTopic(ctx context.Context, name string, allowDataLoss bool)
 	return c.awaitDeletion(ctx, name, t.UID)
 }
 
-// awaitSettings waits until all shards of a topic use its current dedupWindow, number of partitions
-// and retention.
+// awaitSettings waits until all shards of a topic use its current dedupWindow, number of partitions,
+// retention and compaction.
 func (c *Copy) awaitSettings(ctx context.Context, name string, uid uint64) error {
 	if c.Await(ctx, func() bool { return c.Confirmed(uid) }) != nil {
 		return wire.Errorf(wire.Timeout, "topic %s was changed, but not every shard has confirmed its new settings yet: the previous ones may still be in use; apply it again to wait for the shards", name)

@@ -3,6 +3,7 @@ package catalogue
 import (
 	"encoding/binary"
 	"hash/fnv"
+	"slices"
 	"strconv"
 	"time"
 
@@ -26,6 +27,25 @@ func topicSpec(s v1alpha1.TopicSpec) topics.Spec {
 		DedupWindowUS:   uint64(time.Duration(s.DedupWindow) / time.Microsecond),
 		MaxMessageBytes: uint32(s.MaxMessageBytes),
 		DeleteData:      s.DeletionPolicy == v1alpha1.DeletionDelete,
+		Compaction:      compaction(s.Compaction),
+	}
+}
+
+var policies = []v1alpha1.CompactionPolicy{topics.Compact: v1alpha1.Compact, topics.CompactAndExpire: v1alpha1.CompactAndExpire}
+
+func compaction(c v1alpha1.Compaction) topics.Compaction {
+	us := func(d v1alpha1.Duration) uint64 { return uint64(d.Duration().Microseconds()) }
+	return topics.Compaction{
+		Policy: topics.CompactionPolicy(max(slices.Index(policies, c.Policy), 0)), DirtyPercent: uint8(c.DirtyPercent),
+		MinLagUS: us(c.MinLag), MaxLagUS: us(c.MaxLag), KeepTombstonesUS: us(c.KeepTombstones), IntervalUS: us(c.Interval),
+	}
+}
+
+func compactionObject(c topics.Compaction) v1alpha1.Compaction {
+	d := func(us uint64) v1alpha1.Duration { return v1alpha1.Duration(time.Duration(us) * time.Microsecond) }
+	return v1alpha1.Compaction{
+		Policy: policies[c.Policy], DirtyPercent: int(c.DirtyPercent),
+		MinLag: d(c.MinLagUS), MaxLag: d(c.MaxLagUS), KeepTombstones: d(c.KeepTombstonesUS), Interval: d(c.IntervalUS),
 	}
 }
 
@@ -58,7 +78,8 @@ func (c *Copy) topicObject(t topics.Topic) *v1alpha1.Topic {
 		o.Spec.DeletionPolicy = v1alpha1.DeletionDelete
 	}
 	o.Spec.Retention = retentionObject(t.Spec.Retention)
-	o.Status.Retention = retentionObject(t.Spec.Retention.Or(c.o.Retention)).Finite()
+	o.Spec.Compaction = compactionObject(t.Spec.Compaction)
+	o.Status.Retention = retentionObject(t.Spec.Limits(c.o.Retention)).Finite()
 	o.ResourceVersion = topicVersion(&t)
 	return o
 }

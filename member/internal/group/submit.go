@@ -50,9 +50,14 @@ func (g *Replica) SubmitAndApply(r topics.Request, done func(topics.Result, erro
 
 // checkLevel returns an error if a request needs a higher level than the cluster has.
 func (s *Set) checkLevel(r topics.Request) error {
-	if need := r.Kind.Level(); need > 1 && need > s.Level() {
+	return s.CheckLevel("this", r.Kind.Level())
+}
+
+// CheckLevel returns an error if a feature needs a higher level than the cluster has.
+func (s *Set) CheckLevel(feature string, need topics.Level) error {
+	if need > 1 && need > s.Level() {
 		return &backend.RefusedError{Reason: fmt.Sprintf(
-			`this needs feature level %d, but the cluster is at level %d: upgrade all nodes, then run "wiberctl rollout finish"`, need, s.Level())}
+			`%s needs feature level %d, but the cluster is at level %d: upgrade all nodes, then run "wiberctl rollout finish"`, feature, need, s.Level())}
 	}
 	return nil
 }
