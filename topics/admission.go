@@ -29,7 +29,7 @@ func senderOf(kind Kind, p *Publish) *sender {
 	s := sender{kind: kind, hasID: p.HasID, id: p.ID, hasProducer: p.HasProducer, seq: p.Seq}
 	s.name, s.epoch = p.Producer, p.Epoch
 	if kind == KindPublish {
-		if id, ok := p.Batch.Producer(); ok {
+		if id, ok := p.kafkaProducer(); ok {
 			binary.BigEndian.PutUint64(s.name[:], uint64(id.ID))
 			s.hasProducer, s.kafka, s.epoch, s.seq = true, true, uint64(id.Epoch), uint64(id.Sequence)
 		}
@@ -113,7 +113,7 @@ func (r *Reader) preceding(s Stream, offset uint64) (list []logged) {
 	var found []Located
 	for bytes := 0; bytes < precedingBytes; {
 		part, _, err := r.scanBack(s, offset, precedingBytes/64)
-		if err != nil || len(part) == 0 {
+		if err != nil || len(part) == 0 || part[0].Stream != s { // copies have no ids or producers
 			break
 		}
 		for _, l := range part {
@@ -127,7 +127,7 @@ func (r *Reader) preceding(s Stream, offset uint64) (list []logged) {
 			if err != nil {
 				return err
 			}
-			list = append(list, logged{stored: true, count: uint32(stored.Batch.Count()), sender: senderOf(KindPublish, &stored.Publish)})
+			list = append(list, logged{stored: true, count: stored.offsets(), sender: senderOf(KindPublish, &stored.Publish)})
 			commands = rest
 		}
 		return nil

@@ -1,9 +1,6 @@
 package topics
 
-import (
-	"github.com/wiber/wiber/member/sim/planted"
-	"github.com/wiber/wiber/topics/wire"
-)
+import "github.com/wiber/wiber/member/sim/planted"
 
 // Broker is the state machine of a data shard: it assigns an offset to each published batch, or
 // recognises it as a duplicate. It does not read the catalogue: it knows about topics only from the
@@ -62,6 +59,7 @@ type partition struct {
 	// Clients set the timestamps of records, and the leader stamps each batch. aheadMS is the largest
 	// amount by which a record's timestamp has exceeded its batch's stamp, in milliseconds.
 	aheadMS uint64
+	passes  *passes // nil until the partition has a span
 }
 
 // defaultDedupIDs is the number of message ids that a shard remembers by default.
@@ -132,12 +130,12 @@ func (b *Broker) limits(_ *Entry, c *Command, r *Result) {
 // message executes a Publish, Producer, Lookup or Skip command.
 func (b *Broker) message(e *Entry, c *Command, r *Result) {
 	p, err := decodePublish(c.Body)
-	if err != nil || !p.valid(c.Kind) || p.Recreated && EntryLevel(e.Data) < KafkaLevel {
+	if err != nil || !p.valid(c.Kind) || p.Recreated && EntryLevel(e.Data) < KafkaLevel || p.Span != nil && EntryLevel(e.Data) < CompactionLevel {
 		r.Code = Malformed
 		return
 	}
 	if c.Kind == KindPublish {
-		r.Count = uint32(p.Batch.Count())
+		r.Count = p.records()
 	}
 	r.UID, r.Partition = p.UID, p.Partition
 	t, ok := b.topics[p.UID]
@@ -152,7 +150,9 @@ func (b *Broker) message(e *Entry, c *Command, r *Result) {
 	key := producerKey{p.Producer, stream(p.UID, p.Partition)}
 	switch c.Kind {
 	case KindPublish:
-		if id, ok := p.Batch.Producer(); ok {
+		if p.Span.isCopy() {
+			b.replace(e, c, &p, r)
+		} else if id, ok := p.kafkaProducer(); ok {
 			b.publishOnce(e, c, &p, id, r)
 		} else {
 			b.publish(e, c, &p, t, r)
@@ -183,9 +183,10 @@ func (b *Broker) message(e *Entry, c *Command, r *Result) {
 func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Result) {
 	now := b.elapsed
 	key := producerKey{p.Producer, stream(p.UID, p.Partition)}
-	var v seqVerdict // the zero value means that the message is new
+	numbers := max(r.Count, 1) // a span without a batch uses one sequence number
+	var v seqVerdict           // the zero value means that the message is new
 	if p.HasProducer {
-		v = b.producers.check(key, p.Epoch, p.Seq, r.Count)
+		v = b.producers.check(key, p.Epoch, p.Seq, numbers)
 	}
 	var first uint64 // offset of the message with this id
 	known := false
@@ -214,9 +215,9 @@ func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Resu
 		r.Code, r.Expected = v.code, v.expected
 		return
 	case p.Restored != nil:
-		if !b.accept(e, key.stream, p.Restored, c.Stamp.TS, r) {
+		if !b.accept(e, key.stream, p, c.Stamp.TS, r) {
 			if r.Duplicate && p.HasProducer {
-				b.producers.add(key, p.Seq, r.Offset, r.Count, now, b.dedupIDs)
+				b.producers.add(key, p.Seq, r.Offset, numbers, now, b.dedupIDs)
 			}
 			return
 		}
@@ -228,7 +229,7 @@ func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Resu
 		r.ByID = true
 		r.Offset = first
 		if p.HasProducer {
-			b.producers.add(key, p.Seq, r.Offset, r.Count, now, b.dedupIDs)
+			b.producers.add(key, p.Seq, r.Offset, numbers, now, b.dedupIDs)
 		}
 		return
 	case remember && !b.ids.makeRoom(now, b.dedupIDs):
@@ -240,7 +241,7 @@ func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Resu
 		b.ids.insert(idSlot{p.ID, r.Offset, now + window}, b.dedupIDs)
 	}
 	if p.HasProducer {
-		b.producers.add(key, p.Seq, r.Offset, r.Count, now, b.dedupIDs)
+		b.producers.add(key, p.Seq, r.Offset, numbers, now, b.dedupIDs)
 	}
 }
 
@@ -250,30 +251,38 @@ func (b *Broker) store(e *Entry, c *Command, p *Publish, r *Result) {
 	if p.Restored == nil {
 		part.restored = 0
 	}
-	r.Offset = part.Next
+	from, offsets := part.Next, p.offsets()
+	r.Offset = from
+	if p.Span != nil {
+		r.Offset = p.Restored.Offset
+		part.spanned(p.Span.next())
+	}
 	if part.First == part.Next {
 		part.Oldest = r.Stamp.TS
 	}
-	part.Next += uint64(r.Count)
+	part.Next += uint64(offsets)
 	part.Bytes += uint64(c.Len)
 	b.bytes += uint64(c.Len)
 	b.stored += uint64(r.Count)
-	if own, stamp := p.Batch.MaxTimestamp(), int64(r.TS/1000); own > stamp && !beforeVersion9(e) {
-		part.aheadMS = max(part.aheadMS, uint64(own-stamp))
+	if r.Count > 0 {
+		if own, stamp := p.Batch.MaxTimestamp(), int64(r.TS/1000); own > stamp && !beforeVersion9(e) {
+			part.aheadMS = max(part.aheadMS, uint64(own-stamp))
+		}
 	}
 	b.touch(part)
-	b.hot.add(e, c, part, r)
+	b.hot.add(e, c, &part.Stream, from, offsets, r.TS)
 }
 
 // begin drops a partition's messages and makes it continue at offset. This is needed to restore a
-// backup that has a gap, because messages expired while the backup was being made. begin refuses if
-// the partition is already past offset, or if it has messages that did not come from a backup. It
-// then returns NotNext and the partition's next offset.
+// backup that lacks messages because they expired while it was being made; the gaps of key
+// compaction are restored as spans. begin refuses if the partition is already past offset, or if it
+// has messages that did not come from a backup. It then returns NotNext and the partition's next
+// offset.
 func (b *Broker) begin(s Stream, offset uint64) (code Code, next uint64) {
 	p := b.partition(s)
 	if offset > p.Next && offset <= maxRestoredOffset && (p.Next == 0 || p.restored != 0) {
 		b.remove(p.Bytes)
-		p.Extent = Extent{First: offset, Next: offset}
+		p.advance(Extent{First: offset, Next: offset})
 		b.touch(p)
 	}
 	if p.Next != offset {
@@ -282,11 +291,15 @@ func (b *Broker) begin(s Stream, offset uint64) (code Code, next uint64) {
 	return OK, 0
 }
 
-// accept prepares a partition for a message that is restored from a backup. It returns false if the
-// partition already has a message at m.Offset, or if the message is out of order. now is the
+// accept prepares a partition for a message or a span that is restored from a backup. It returns false
+// if the partition already has its first offset, or if the message is out of order. now is the
 // command's timestamp. The restored message must be older than now, so that later messages get
 // higher timestamps.
-func (b *Broker) accept(e *Entry, s Stream, m *wire.Restored, now uint64, r *Result) bool {
+func (b *Broker) accept(e *Entry, s Stream, pub *Publish, now uint64, r *Result) bool {
+	m, from := pub.Restored, pub.Restored.Offset
+	if pub.Span != nil {
+		from = pub.Span.From
+	}
 	start, next := b.Offsets(s)
 	empty, restored := next == 0, uint64(0)
 	if !empty {
@@ -299,16 +312,17 @@ func (b *Broker) accept(e *Entry, s Stream, m *wire.Restored, now uint64, r *Res
 		earliest = restored + 1
 	}
 	switch {
-	case m.Offset >= start && m.Offset < next:
+	case from >= start && from < next && (pub.Span == nil || pub.Span.next() <= next):
 		r.Duplicate, r.Offset = true, m.Offset
+		r.NoOffset = r.Count == 0 // there is no message to compare
 		return false
-	case !empty && (restored == 0 || m.Offset != next), m.TS < earliest, m.TS >= now, m.Offset > maxRestoredOffset:
+	case !empty && (restored == 0 || from != next), m.TS < earliest, m.TS >= now, from > maxRestoredOffset:
 		r.Code, r.Expected = NotNext, next
 		return false
 	}
 	p := b.partition(s)
 	if empty {
-		p.First, p.Next = m.Offset, m.Offset
+		p.First, p.Next = from, from
 	}
 	p.restored, r.Stamp = m.TS, m.Stamp
 	return true

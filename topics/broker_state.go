@@ -23,7 +23,9 @@ func (t topicTable) checkpoint(c *Checkpoint) {
 	topics, partitions := t.b.changed, make([]partition, len(t.b.dirty))
 	for i, p := range t.b.dirty {
 		p.dirty = false
-		partitions[i] = *p
+		if partitions[i] = *p; p.passes != nil {
+			partitions[i].passes = new(*p.passes)
+		}
 	}
 	t.b.changed, t.b.dirty = nil, nil
 	c.deferred = append(c.deferred, func() {
@@ -90,11 +92,20 @@ func (p *partition) value(x *coder) {
 	if planted.Bug == planted.RestoredForgotten && !x.decoding {
 		return
 	}
-	if x.optional(p.restored != 0 || p.aheadMS != 0) {
+	if x.optional(p.restored != 0 || p.aheadMS != 0 || p.passes != nil) {
 		x.u64(&p.restored)
 	}
-	if x.optional(p.aheadMS != 0) {
+	if x.optional(p.aheadMS != 0 || p.passes != nil) {
 		x.u64(&p.aheadMS)
+	}
+	if !x.optional(p.passes != nil) {
+		return
+	}
+	if x.decoding {
+		p.passes = &passes{}
+	}
+	if p.passes.fields(x); x.decoding {
+		p.passes.nameStreams(p.Stream)
 	}
 }
 
@@ -241,8 +252,8 @@ func (t itemTable) checkpoint(c *Checkpoint) {
 	})
 	for _, g := range h.segments {
 		number, entries, unsaved := g.number, g.entries, make([]sealedStream, 0, len(g.streams))
-		for p, s := range g.streams {
-			unsaved = append(unsaved, sealedStream{p.Stream, s.items[s.saved:]})
+		for name, s := range g.streams {
+			unsaved = append(unsaved, sealedStream{*name, s.items[s.saved:]})
 			s.saved = len(s.items)
 		}
 		c.deferred = append(c.deferred, func() {
@@ -274,8 +285,8 @@ func (t itemTable) restore(r *restoring) bool {
 	if !r.read(&it) || t.b.hot.has(it.segment) {
 		return true
 	}
-	if p := t.b.partitions[it.Stream]; p != nil {
-		s := t.b.hot.segment(it.segment).add(p, it.hotEntry, it.hotItem)
+	if l, ok := t.b.legOf(it.Stream); ok {
+		s := t.b.hot.segment(it.segment).add(l.stream, it.hotEntry, it.hotItem)
 		s.saved = len(s.items)
 	}
 	return true

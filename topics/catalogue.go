@@ -343,7 +343,7 @@ func (c *Catalogue) Topics(after string, limit int) []Topic {
 // created or restored. The result is at least the default.
 func (c *Catalogue) LargestMessage() int { return int(c.largest) }
 
-// Shard returns the data shard of a stream.
+// Shard returns the data shard of a stream. A hidden stream is in the shard of its partition.
 func Shard(s Stream, shards uint32) uint32 {
-	return uint32((s.UID + uint64(s.Partition)) % uint64(shards))
+	return uint32((owner(s).UID + uint64(s.Partition)) % uint64(shards))
 }

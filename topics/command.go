@@ -97,8 +97,8 @@ type Publish struct {
 	Producer    Hash
 	Epoch       uint64 // 0 if the producer has not requested an epoch
 	Seq         uint64
-	// Restored is nil for a new message. For a message from a backup, it has the original offset
-	// and stamp.
+	// Restored is nil for a new message. For a message from a backup and for a copy, it has the
+	// original offset and stamp.
 	Restored *wire.Restored
 	// ClientTime is set if the timestamps inside the batch were chosen by a client and not by a
 	// node.
@@ -109,7 +109,10 @@ type Publish struct {
 	Follows bool
 	// Recreated is Topic.Recreated for a batch with a Kafka producer id. It needs KafkaLevel.
 	Recreated bool
-	Batch     batch.Batch
+	// Span is nil unless the publish is a copy, or restores offsets with gaps. It needs
+	// CompactionLevel.
+	Span  *Span
+	Batch batch.Batch
 }
 
 // Hash is a 128-bit hash of an id or of a producer's name.
@@ -123,6 +126,7 @@ const (
 	flagTime      = 16
 	flagFollows   = 32
 	flagRecreated = 64
+	flagSpan      = 128
 
 	publishFlagsAt = 12 // position of the flags in the body of a publish
 )
@@ -171,6 +175,9 @@ func publishOverhead(flags byte) int {
 	if flags&flagRestored != 0 {
 		n += 32
 	}
+	if flags&flagSpan != 0 {
+		n += spanBytes
+	}
 	return n
 }
 
@@ -196,6 +203,9 @@ func (p *Publish) flags() (flags byte) {
 	if p.Recreated {
 		flags |= flagRecreated
 	}
+	if p.Span != nil {
+		flags |= flagSpan
+	}
 	return flags
 }
 
@@ -204,9 +214,6 @@ func (p *Publish) fields(x *coder) {
 	x.u64(&p.UID)
 	x.u32(&p.Partition)
 	x.u8(&flags)
-	if flags >= flagRecreated<<1 {
-		x.fail()
-	}
 	p.ClientTime, p.Follows, p.Recreated = flags&flagTime != 0, flags&flagFollows != 0, flags&flagRecreated != 0
 	if p.HasID = flags&flagID != 0; p.HasID {
 		x.bytes(p.ID[:])
@@ -227,6 +234,12 @@ func (p *Publish) fields(x *coder) {
 		x.u64(&p.Restored.Offset)
 		x.stamp(&p.Restored.Stamp)
 	}
+	if flags&flagSpan != 0 {
+		if x.decoding {
+			p.Span = new(Span)
+		}
+		p.Span.fields(x)
+	}
 	if x.decoding {
 		p.Batch = x.take(len(x.b))
 	} else {
@@ -237,6 +250,8 @@ func (p *Publish) fields(x *coder) {
 // valid reports whether the command has the fields that its kind needs.
 func (p *Publish) valid(k Kind) bool {
 	switch {
+	case p.Span != nil:
+		return k == KindPublish && p.validSpan()
 	case k == KindPublish && !p.Batch.Whole():
 		return false
 	case k == KindPublish:
@@ -259,7 +274,7 @@ func decodePublish(b []byte) (p Publish, err error) {
 // Stored is a publish command that was read from the log.
 type Stored struct {
 	Session ForwardingSession
-	Stamp   Stamp // for a restored message, its original stamp
+	Stamp   Stamp // for a restored message and for a copy, its original stamp
 	Publish
 }
 
@@ -287,7 +302,7 @@ func nextStored(b []byte) (stored Stored, rest []byte, err error) {
 	if err != nil {
 		return Stored{}, nil, err
 	}
-	if !p.Batch.Whole() || !p.Batch.Intact() {
+	if whole := p.Span == nil && p.Batch.Whole() || p.Span != nil && p.validSpan(); !whole || len(p.Batch) > 0 && !p.Batch.Intact() {
 		return Stored{}, nil, malformed("the checksum of the batch is wrong: the log's file is damaged")
 	}
 	stored = Stored{Session: c.Session, Stamp: c.Stamp, Publish: p}

@@ -4,7 +4,8 @@
 // cluster. Broker is the state machine of a data shard: it assigns offsets to published batches and
 // recognises duplicates. Forwarder sends a node's requests to a group's leader, where Leader puts
 // them into log entries. Reader reads the stored batches of a partition. Expiry finds the batches
-// that have exceeded their topic's retention.
+// that have exceeded their topic's retention. Key compaction replaces batches by copies: see Span and
+// Cleaning.
 //
 // All of these except Reader and Expiry are deterministic and have no goroutine, clock, lock or
 // logger. For each raft group, the caller uses one lock to protect all of these objects.
@@ -16,7 +17,7 @@
 //
 //	D5Deterministic: Apply depends only on the log.
 //	OnceInOrder:     the requests of a forwarding session are applied in order, each once.
-//	Dense:           the offsets of a partition have no gaps.
+//	Dense:           each offset of a partition, from the first to the next, is in exactly one row.
 //	Rising:          the timestamps of a log's publishes increase.
 //
 // Other packages handle raft (raftnode), sockets (topics/server), files (topics/store), and the

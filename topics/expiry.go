@@ -133,7 +133,7 @@ func (x *Expiry) look(s Stream, keep Retention, now time.Duration) (Cut, error) 
 		return Cut{}, nil
 	}
 	x.reader.mu.Lock()
-	e, leads := x.reader.broker.Extent(s), x.leader.term != 0
+	e, leads := x.reader.broker.Cleaning(s), x.leader.term != 0
 	expired, left := x.leader.expired(keep.AgeUS, e.Oldest)
 	x.reader.mu.Unlock()
 	switch {
@@ -166,7 +166,7 @@ func (x *Expiry) again(s Stream, at time.Duration) {
 
 // cut returns the Cut that removes all batches that exceed the limits in "keep". The parameter
 // "expired" is the cutoff for age: messages with a timestamp at or below it are too old.
-func (x *Expiry) cut(s Stream, e Extent, keep Retention, expired uint64) (Cut, error) {
+func (x *Expiry) cut(s Stream, e Cleaning, keep Retention, expired uint64) (Cut, error) {
 	above := func(n, limit uint64) bool { return limit > 0 && n >= limit }
 	c, err := x.reader.cut(s, e, func(b *Located, bytesAfter uint64) bool {
 		return b.TS <= expired || above(bytesAfter, keep.Bytes) || above(e.Next-b.Next(), keep.Messages)

@@ -191,7 +191,7 @@ func (g *group) settle() {
 // locate looks in the hot index for the batch that contains offset, and returns the position of
 // that batch in the log.
 func (b *Broker) locate(s Stream, offset uint64) (Located, bool) {
-	found, _ := b.scanMemory(s, offset, 1)
+	found, _, _ := b.scanMemory(s, offset, 1)
 	if len(found) == 0 || found[0].Base > offset {
 		return Located{}, false
 	}

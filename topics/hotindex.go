@@ -21,7 +21,9 @@ type hotIndex struct {
 type hotSegment struct {
 	number  uint64
 	entries []hotEntry
-	streams map[*partition]*hotStream
+	// The key is leg.stream, because a pointer is faster to look up than a Stream. The stream of an
+	// earlier pass keeps its stretches, which a restart from an older checkpoint still needs.
+	streams map[*Stream]*hotStream
 }
 
 // hotStream has the stretches of one stream in one segment, in the order of their offsets. An item
@@ -52,26 +54,31 @@ func (it *hotItem) end() uint64 { return it.base + uint64(it.count) }
 const stretchBytes = 16 << 10
 
 // add records the position of one batch. If the batch's command directly follows the previous
-// command of the same partition, the batch is added to that command's stretch. The boundaries of
+// command of the same stream, the batch is added to that command's stretch. The boundaries of
 // stretches depend only on the log, so all replicas have the same stretches. A transfer relies on
 // this when it switches to another source node.
-func (h *hotIndex) add(e *Entry, c *Command, p *partition, r *Result) {
+func (h *hotIndex) add(e *Entry, c *Command, name *Stream, base uint64, count uint32, ts uint64) {
 	if h.has(e.Pos.Segment) {
 		return
 	}
 	g := h.segment(e.Pos.Segment)
-	it := hotItem{base: r.Offset, ts: r.TS, offset: position(e.Pos.Offset + int64(c.Delta)), length: uint32(c.Len), count: r.Count}
-	if items := g.items(p); len(items) > 0 && !beforeVersion9(e) {
+	it := hotItem{base: base, ts: ts, offset: position(e.Pos.Offset + int64(c.Delta)), length: uint32(c.Len), count: count}
+	if items := g.items(name); len(items) > 0 && !beforeVersion9(e) {
 		last := &items[len(items)-1]
 		adjacent := last.offset+last.length == it.offset || planted.Bug == planted.StretchAcrossGap
-		if adjacent && last.end() == it.base && last.length+it.length <= stretchBytes {
+		if adjacent && last.end() == it.base && joinable(last.length, it.length, last.count, it.count) {
 			last.ts = it.ts
 			last.length += it.length
 			last.count += it.count
 			return
 		}
 	}
-	g.add(p, hotEntry{e.Index, e.Term}, it)
+	g.add(name, hotEntry{e.Index, e.Term}, it)
+}
+
+// joinable reports whether two stretches with these lengths and counts fit into one.
+func joinable(length1, length2, count1, count2 uint32) bool {
+	return length1+length2 <= stretchBytes && count1 <= math.MaxUint32-count2
 }
 
 // has reports whether the segment has an index file.
@@ -94,27 +101,27 @@ func (h *hotIndex) segment(number uint64) *hotSegment {
 	}
 	i, ok := slices.BinarySearchFunc(h.segments, number, func(g *hotSegment, n uint64) int { return cmp.Compare(g.number, n) })
 	if !ok {
-		h.segments = slices.Insert(h.segments, i, &hotSegment{number: number, streams: map[*partition]*hotStream{}})
+		h.segments = slices.Insert(h.segments, i, &hotSegment{number: number, streams: map[*Stream]*hotStream{}})
 	}
 	return h.segments[i]
 }
 
-func (g *hotSegment) add(p *partition, e hotEntry, it hotItem) *hotStream {
+func (g *hotSegment) add(name *Stream, e hotEntry, it hotItem) *hotStream {
 	if n := len(g.entries); n == 0 || g.entries[n-1] != e {
 		g.entries = append(g.entries, e)
 	}
 	it.entry = uint32(len(g.entries) - 1)
-	s := g.streams[p]
+	s := g.streams[name]
 	if s == nil {
 		s = &hotStream{}
-		g.streams[p] = s
+		g.streams[name] = s
 	}
 	s.items = append(s.items, it)
 	return s
 }
 
-func (g *hotSegment) items(p *partition) []hotItem {
-	if s := g.streams[p]; s != nil {
+func (g *hotSegment) items(name *Stream) []hotItem {
+	if s := g.streams[name]; s != nil {
 		return s.items
 	}
 	return nil
@@ -131,10 +138,10 @@ func (g *hotSegment) located(s Stream, it *hotItem) Located {
 	}
 }
 
-// oldest returns the first offset of the partition's oldest stretch in memory.
-func (h *hotIndex) oldest(p *partition) (uint64, bool) {
+// oldest returns the first offset of the stream's oldest stretch in memory.
+func (h *hotIndex) oldest(name *Stream) (uint64, bool) {
 	for _, g := range h.segments {
-		if items := g.items(p); len(items) > 0 {
+		if items := g.items(name); len(items) > 0 {
 			return items[0].base, true
 		}
 	}
@@ -144,14 +151,14 @@ func (h *hotIndex) oldest(p *partition) (uint64, bool) {
 // scan returns up to limit stretches in ascending order. It starts at the stretch that contains the
 // offset given by from. If no stretch contains that offset, it starts at the first stretch after
 // it.
-func (h *hotIndex) scan(p *partition, from uint64, limit int) (found []Located) {
+func (h *hotIndex) scan(name *Stream, from uint64, limit int) (found []Located) {
 	for _, g := range h.segments {
-		items := g.items(p)
+		items := g.items(name)
 		for i := sort.Search(len(items), func(i int) bool { return items[i].end() > from }); i < len(items); i++ {
 			if len(found) == limit {
 				return found
 			}
-			found = append(found, g.located(p.Stream, &items[i]))
+			found = append(found, g.located(*name, &items[i]))
 		}
 	}
 	return found
@@ -159,23 +166,23 @@ func (h *hotIndex) scan(p *partition, from uint64, limit int) (found []Located) 
 
 // scanBack returns up to limit stretches, newest first. It returns only stretches that begin below
 // the offset given by the parameter before.
-func (h *hotIndex) scanBack(p *partition, before uint64, limit int) (found []Located) {
+func (h *hotIndex) scanBack(name *Stream, before uint64, limit int) (found []Located) {
 	for _, g := range slices.Backward(h.segments) {
-		items := g.items(p)
+		items := g.items(name)
 		for i := sort.Search(len(items), func(i int) bool { return items[i].base >= before }) - 1; i >= 0; i-- {
 			if len(found) == limit {
 				return found
 			}
-			found = append(found, g.located(p.Stream, &items[i]))
+			found = append(found, g.located(*name, &items[i]))
 		}
 	}
 	return found
 }
 
 // findTime returns the base offset of the first stretch in memory with a timestamp of ts or later.
-func (h *hotIndex) findTime(p *partition, ts uint64) (base uint64, ok bool) {
+func (h *hotIndex) findTime(name *Stream, ts uint64) (base uint64, ok bool) {
 	for _, g := range h.segments {
-		items := g.items(p)
+		items := g.items(name)
 		if i := sort.Search(len(items), func(i int) bool { return items[i].ts >= ts }); i < len(items) {
 			return items[i].base, true
 		}
@@ -186,7 +193,9 @@ func (h *hotIndex) findTime(p *partition, ts uint64) (base uint64, ok bool) {
 // forget removes the batches of a partition whose topic was deleted.
 func (h *hotIndex) forget(p *partition) {
 	for _, g := range h.segments {
-		delete(g.streams, p)
+		for _, l := range p.legs() {
+			delete(g.streams, l.stream)
+		}
 	}
 }
 
@@ -220,8 +229,8 @@ func (b *Broker) Seal(segment uint64) Sealed {
 	}
 	g := b.hot.segments[i]
 	s := Sealed{segment: g, streams: make([]sealedStream, 0, len(g.streams))}
-	for p, h := range g.streams {
-		s.streams = append(s.streams, sealedStream{p.Stream, h.items})
+	for name, h := range g.streams {
+		s.streams = append(s.streams, sealedStream{*name, h.items})
 	}
 	return s
 }

@@ -495,7 +495,8 @@ func (l *Leader) take(f *forming, s *inbound) bool {
 
 // prepare adds a request to a shard's entry. If the shard does not have the topic's current
 // settings, prepare first adds a Configure command with them. It adds a Refused command instead of
-// the request if the topic or partition does not exist, or if there is no disk space for a publish.
+// the request if the topic or partition does not exist, if there is no disk space for a publish, or
+// if a copy is for a topic that is no longer compacted.
 //
 // Settings are written only on demand, so a topic without publishes costs its shards nothing.
 func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
@@ -527,7 +528,7 @@ func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
 	default:
 		err = ErrMalformed
 	}
-	if err != nil {
+	if err != nil || p.Span != nil && l.level < CompactionLevel { // older programs compute another checksum
 		refuse(Malformed, Stream{})
 		return
 	}
@@ -537,6 +538,8 @@ func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
 		refuse(NoTopic, s)
 	case s.Partition >= t.Spec.Partitions:
 		refuse(OutOfRange, s)
+	case p.Span.isCopy() && !t.Spec.Compacted():
+		refuse(Conflict, s)
 	case r.Kind == KindPublish && l.o.NoSpace != nil && l.o.NoSpace():
 		refuse(NoSpace, s)
 	case r.Kind == KindConfigure:

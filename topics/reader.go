@@ -28,14 +28,16 @@ type HotLog interface {
 	Unpin()
 }
 
-// ErrNoBatch means that no batch contains the offset: the message has expired, or the topic was
-// deleted.
+// ErrNoBatch means that no batch contains the offset: the message has expired, key compaction has
+// removed it, or the topic was deleted.
 var ErrNoBatch = errors.New("topics: no batch contains this offset")
 
 // ErrNotStored means that the state lists a message that the log does not have.
 var ErrNotStored = errors.New("it is neither in memory nor in an index file")
 
-// StoredBatch is a batch in the log, with its position.
+// StoredBatch is a batch in the log, with its position. The offset of a record is Base plus its
+// offset delta. Count is the number of offsets up to the last record, which exceeds the number of
+// records if the batch has gaps. A copy has the stamp, term and index of its original.
 type StoredBatch struct {
 	Located
 	Stamp
@@ -43,10 +45,24 @@ type StoredBatch struct {
 	ClientTime bool
 	// Batch has the records. It must not be changed.
 	Batch []byte
+	// Span is nil unless the batch was stored with one. It must not be changed.
+	Span *Span
+}
+
+// Range returns the offsets for which the batch stands in the log. They include the gaps around it.
+func (b *StoredBatch) Range() (from, next uint64) {
+	if b.Span != nil {
+		return b.Span.From, b.Span.next()
+	}
+	return b.Base, b.Next()
 }
 
 // Reader reads the batches of a shard. It is safe for concurrent use. It needs the shard's lock
 // only to look up positions, not to read the log.
+//
+// Its methods take a partition's own stream, and find the hidden ones (see Cleaning). One scan stays
+// within one stream. A pass may move on during a read, because the log is pinned, and because a
+// range that was replaced stays a valid, older form of its offsets.
 type Reader struct {
 	mu     sync.Locker
 	broker *Broker
@@ -66,64 +82,83 @@ func positions(bytes int) int {
 	return min(lookup, 1+bytes/(HeaderBytes+batch.HeaderBytes))
 }
 
-// maxSpan is the maximum size of one read from the log. Two batches are fetched with a single read
-// only if the gap between them is at most maxHole bytes.
-const (
-	maxSpan = 1 << 20
-	maxHole = 16 << 10
-)
-
-// Read returns batches of a stream until their total size reaches maxBytes. It starts at the batch
-// that contains the offset given by the parameter from. If that offset has expired, it starts at
-// the oldest batch. It returns at least one batch, unless the offset is at the end of the stream.
+// Read returns batches of a stream until their total size reaches maxBytes, or somewhat fewer. It
+// starts at the batch that contains the offset given by the parameter from. If that offset has
+// expired or is in a gap, it starts at the next batch. It returns at least one batch if there is one.
 func (r *Reader) Read(s Stream, from uint64, maxBytes int) ([]StoredBatch, error) {
-	return r.read(s, from, maxBytes, math.MaxInt)
+	return r.read(s, from, wanted{enough: maxBytes, limit: math.MaxInt})
 }
 
 // ReadAtMost is like Read, but stops before the total size would exceed maxBytes. The first batch
 // is returned even if it is larger than maxBytes.
 func (r *Reader) ReadAtMost(s Stream, from uint64, maxBytes int) ([]StoredBatch, error) {
-	return r.read(s, from, maxBytes, maxBytes)
+	return r.read(s, from, wanted{enough: maxBytes, limit: maxBytes})
 }
 
-// read returns batches until their total size reaches "enough" bytes. It stops earlier if the next
-// batch would raise the total above "limit" bytes. The first batch is returned whatever its size.
-func (r *Reader) read(s Stream, from uint64, enough, limit int) ([]StoredBatch, error) {
+// ReadRanges is like Read, but starts at the Range that contains from, and also returns the spans
+// without a batch. These have a Count of 0. So each Range begins where the previous one ends.
+func (r *Reader) ReadRanges(s Stream, from uint64, maxBytes int) ([]StoredBatch, error) {
+	return r.read(s, from, wanted{enough: maxBytes, limit: math.MaxInt, ranges: true})
+}
+
+// wanted describes the result of a read. Batches are added until their total size reaches "enough"
+// bytes, but not if that raises it above "limit". The first batch is added whatever its size.
+type wanted struct {
+	enough, limit int
+	ranges        bool // see ReadRanges
+}
+
+func (r *Reader) read(s Stream, from uint64, w wanted) ([]StoredBatch, error) {
 	r.log.Pin()
 	defer r.log.Unpin()
-	found, from, err := r.scan(s, from, enough, limit)
-	if err != nil {
-		return nil, err
+	for {
+		found, first, err := r.scan(s, from, w.enough, w.limit)
+		if err != nil {
+			return nil, err
+		}
+		all, err := r.fetch(found, false)
+		if chosen := w.choose(all, first, math.MaxUint64); len(chosen) > 0 || len(all) == 0 {
+			return chosen, err
+		}
+		from = found[len(found)-1].Next() // the rest of these stretches was a gap
 	}
-	all, err := r.fetch(found, false)
-	return choose(all, from, math.MaxUint64, enough, limit), err
 }
 
 // ReadBack reads a stream backwards from the offset given by the parameter before. It returns the
-// batches that begin below that offset, newest first, until their total size reaches maxBytes. It
-// returns at least one batch, unless the offset is at the start of the stream.
+// batches that begin below that offset, newest first, until their total size reaches maxBytes, or
+// somewhat fewer. It returns at least one batch if there is one.
 func (r *Reader) ReadBack(s Stream, before uint64, maxBytes int) ([]StoredBatch, error) {
 	r.log.Pin()
 	defer r.log.Unpin()
-	found, start, err := r.scanBack(s, before, maxBytes)
-	if err != nil {
-		return nil, err
+	w := wanted{enough: maxBytes, limit: math.MaxInt}
+	for {
+		found, first, err := r.scanBack(s, before, maxBytes)
+		if err != nil {
+			return nil, err
+		}
+		all, err := r.fetch(found, true)
+		if chosen := w.choose(all, first, before); len(chosen) > 0 || len(all) == 0 {
+			return chosen, err
+		}
+		before = max(first, found[len(found)-1].Base)
 	}
-	all, err := r.fetch(found, true)
-	return choose(all, start, before, maxBytes, math.MaxInt), err
 }
 
 // choose selects the batches that a read returns. The log is read in whole stretches, so there may
 // be unwanted batches at both ends of the given slice. choose keeps the batches that have offsets
-// in [lo, hi). The parameters "enough" and "limit" restrict their total size, as in Reader.read.
-func choose(all []StoredBatch, lo, hi uint64, enough, limit int) []StoredBatch {
+// in [lo, hi).
+func (w wanted) choose(all []StoredBatch, lo, hi uint64) []StoredBatch {
 	chosen, bytes := all[:0], 0
 	for i := range all {
 		b := &all[i]
-		if b.Next() <= lo || b.Base >= hi {
+		from, next := b.Base, b.Next()
+		if w.ranges {
+			from, next = b.Range()
+		}
+		if from == next || next <= lo || from >= hi {
 			continue
 		}
-		if len(chosen) > 0 && (bytes >= enough || bytes+int(b.Len) > limit) {
+		if len(chosen) > 0 && (bytes >= w.enough || bytes+int(b.Len) > w.limit) {
 			break
 		}
 		chosen, bytes = append(chosen, *b), bytes+int(b.Len)
@@ -139,18 +174,29 @@ func choose(all []StoredBatch, lo, hi uint64, enough, limit int) []StoredBatch {
 	return chosen
 }
 
-// BytesAt returns how many bytes must be read from the log to get the message at an offset. It
-// returns 0 if that number is unknown.
+// BytesAt returns how many bytes must be read from the log to get the message at an offset or, in a
+// gap, the next one. It returns 0 if that number is unknown.
 func (r *Reader) BytesAt(s Stream, offset uint64) int {
 	r.log.Pin()
 	defer r.log.Unpin()
-	if found, _, _, _ := r.locate(s, offset, 1); len(found) > 0 {
-		return int(found[0].Len)
+	bytes := uint32(0)
+	for range gapStretches {
+		found, v, _ := r.locate(s, offset, 1)
+		if len(found) == 0 {
+			break
+		}
+		// The index does not show whether a stretch ends with a gap.
+		if offset, bytes = found[0].Next(), max(bytes, found[0].Len); offset > v.gapsBelow {
+			break
+		}
 	}
-	return 0
+	return int(bytes)
 }
 
-// At returns the batch that contains an offset, or ErrNoBatch.
+// gapStretches is the number of stretches within which BytesAt expects the batch after a gap.
+const gapStretches = 3
+
+// At returns the batch that has an offset between its Base and its last record, or ErrNoBatch.
 func (r *Reader) At(s Stream, offset uint64) (StoredBatch, error) {
 	r.log.Pin()
 	defer r.log.Unpin()
@@ -158,96 +204,17 @@ func (r *Reader) At(s Stream, offset uint64) (StoredBatch, error) {
 	if err != nil {
 		return StoredBatch{}, err
 	}
-	if len(found) == 0 || first > offset {
+	if first > offset {
 		return StoredBatch{}, ErrNoBatch
 	}
 	all, err := r.fetch(found, false)
 	if err != nil {
 		return StoredBatch{}, err
 	}
-	return choose(all, offset, offset+1, 1, 1)[0], nil
-}
-
-// OffsetAt finds a stream's first batch with a timestamp of ts or later, and returns the offset at
-// which that batch begins. If there is no such batch, it returns the stream's next offset. It never
-// returns less than the stream's first offset.
-func (r *Reader) OffsetAt(s Stream, ts uint64) (uint64, error) {
-	r.log.Pin()
-	defer r.log.Unpin()
-	offset, err := r.stretchAt(s, ts)
-	if err != nil {
-		return 0, err
+	if all = (wanted{enough: 1, limit: 1}).choose(all, offset, offset+1); len(all) == 0 {
+		return StoredBatch{}, ErrNoBatch
 	}
-	found, _, _, err := r.locate(s, offset, 1)
-	if err != nil || len(found) == 0 || found[0].TS < ts {
-		return offset, err
-	}
-	batches, err := r.split(found[0])
-	for _, b := range batches {
-		if b.TS < ts {
-			offset = max(offset, b.Next())
-		}
-	}
-	return offset, err
-}
-
-// split returns the positions of the batches of a stretch. The log must be pinned.
-func (r *Reader) split(stretch Located) ([]Located, error) {
-	if mostBatches(&stretch) == 1 {
-		return []Located{stretch}, nil
-	}
-	batches, err := r.fetch([]Located{stretch}, false)
-	found := make([]Located, len(batches))
-	for i := range batches {
-		found[i] = batches[i].Located
-	}
-	return found, err
-}
-
-// stretchAt is like OffsetAt, but returns the offset at which the batch's whole stretch begins.
-func (r *Reader) stretchAt(s Stream, ts uint64) (uint64, error) {
-	r.mu.Lock()
-	m := r.broker.findTime(s, ts)
-	r.mu.Unlock()
-	if m.certain {
-		return m.offset, nil
-	}
-	// Search the index files. They hold the positions of the older batches, including any positions
-	// that were dropped from memory after the lock was released above.
-	old, _, ok, err := r.log.FindTime(s, ts)
-	if err != nil {
-		return 0, fmt.Errorf("find stamp %d of %v: %w", ts, s, err)
-	}
-	if ok && old.Base < m.next {
-		return max(min(old.Base, m.offset), m.start), nil
-	}
-	return m.offset, nil
-}
-
-// timeLookup is the result of a search by time in memory.
-type timeLookup struct {
-	start, next uint64
-	offset      uint64 // where the first matching stretch in memory begins; equals next if none matches
-	certain     bool   // set if no index file can contain an earlier match
-}
-
-func (b *Broker) findTime(s Stream, ts uint64) timeLookup {
-	p := b.partitions[s]
-	if p == nil {
-		return timeLookup{certain: true}
-	}
-	m := timeLookup{start: p.First, next: p.Next, offset: p.Next}
-	oldest, ok := b.hot.oldest(p)
-	if !ok {
-		m.certain = p.First == p.Next
-		return m
-	}
-	base, found := b.hot.findTime(p, ts)
-	if found {
-		m.offset = max(base, p.First)
-	}
-	m.certain = !found || base > oldest || oldest <= p.First
-	return m
+	return all[0], nil
 }
 
 // scan returns the positions of the stretches that Reader.read has to fetch. It also returns the
@@ -255,14 +222,14 @@ func (b *Broker) findTime(s Stream, ts uint64) timeLookup {
 // expired, the stream's oldest offset.
 func (r *Reader) scan(s Stream, from uint64, enough, limit int) (found []Located, first uint64, err error) {
 	for bytes := 0; bytes < enough; {
-		part, start, next, err := r.locate(s, from, positions(enough-bytes))
+		part, v, err := r.locate(s, from, positions(enough-bytes))
 		if err != nil {
 			return nil, 0, err
 		}
-		if len(found) > 0 && from < start {
-			break // the next batches have expired: the caller must see the gap
+		if len(found) > 0 && (from < v.first || v.Stream != found[0].Stream) {
+			break // the next batches have expired, which the caller must see, or are in another stream
 		}
-		if from = max(from, start); from >= next {
+		if from = max(from, v.first); from >= v.next {
 			break
 		}
 		n := len(found)
@@ -271,7 +238,7 @@ func (r *Reader) scan(s Stream, from uint64, enough, limit int) (found []Located
 		}
 		for i := range part {
 			l := &part[i]
-			if l.Base >= next || bytes >= enough || len(found) > n && l.Base != from {
+			if bytes >= enough || len(found) > n && l.Base != from {
 				break
 			}
 			if len(found) > 0 && bytes+int(l.Len) > limit {
@@ -282,7 +249,7 @@ func (r *Reader) scan(s Stream, from uint64, enough, limit int) (found []Located
 			from = l.Next()
 		}
 		if len(found) == n {
-			return nil, 0, fmt.Errorf("look up offset %d of %v: %w, although the next offset is %d", from, s, ErrNotStored, next)
+			return nil, 0, fmt.Errorf("look up offset %d of %v: %w, although the next offset is %d", from, v.Stream, ErrNotStored, v.next)
 		}
 	}
 	return found, first, nil
@@ -296,60 +263,72 @@ func share(l *Located, lo, hi uint64) int {
 	return max(1, int(uint64(l.Len)*(min(hi, l.Next())-max(lo, l.Base))/uint64(l.Count)))
 }
 
-// locate returns the positions of up to limit stretches. It starts at the stretch that contains the
-// offset given by from, or at the oldest stretch if that offset has expired. It also returns the
-// partition's first and next offset.
-func (r *Reader) locate(s Stream, from uint64, limit int) (found []Located, start, next uint64, err error) {
+// legView is a leg as it was at one moment.
+type legView struct {
+	Stream
+	first, next uint64
+	gapsBelow   uint64 // see Cleaning
+}
+
+func (p *partition) view(l leg) legView {
+	v := legView{Stream: *l.stream, first: l.first, next: l.next}
+	if p.passes != nil {
+		v.gapsBelow = p.passes.gapsBelow
+	}
+	return v
+}
+
+// locate returns the positions of up to limit stretches of one leg, and that leg. It starts at the
+// stretch that contains the offset given by from, or at the oldest stretch if that offset has
+// expired.
+func (r *Reader) locate(s Stream, from uint64, limit int) (found []Located, v legView, err error) {
 	r.mu.Lock()
-	start, next = r.broker.Offsets(s)
-	from = max(from, start)
-	found, covered := r.broker.scanMemory(s, from, limit)
+	found, v, covered := r.broker.scanMemory(s, from, limit)
 	r.mu.Unlock()
-	if !covered && from < next {
-		if found, err = r.log.Scan(s, from, limit); err != nil {
-			err = fmt.Errorf("look up offset %d of %v: %w", from, s, err)
+	if from = max(from, v.first); !covered && from < v.next {
+		if found, err = r.log.Scan(v.Stream, from, limit); err != nil {
+			err = fmt.Errorf("look up offset %d of %v: %w", from, v.Stream, err)
 		}
 	}
-	return found, start, next, err
+	for len(found) > 0 && found[len(found)-1].Base >= v.next { // the index files may be ahead of the state
+		found = found[:len(found)-1]
+	}
+	return found, v, err
 }
 
-// scanMemory returns up to limit batch positions from the hot index, starting at the offset given
-// by from. covered is false if the caller must search the index files for that offset instead.
-func (b *Broker) scanMemory(s Stream, from uint64, limit int) (found []Located, covered bool) {
+// scanMemory is the part of locate that uses the hot index. covered is false if the caller must
+// search the index files instead.
+func (b *Broker) scanMemory(s Stream, from uint64, limit int) (found []Located, v legView, covered bool) {
 	p := b.partitions[s]
 	if p == nil {
-		return nil, true
+		return nil, legView{Stream: s}, true
 	}
-	oldest, ok := b.hot.oldest(p)
-	if !ok || from < oldest {
-		return nil, false
+	from = max(from, p.First)
+	l := p.legAt(from)
+	if oldest, ok := b.hot.oldest(l.stream); !ok || from < oldest {
+		return nil, p.view(l), false
 	}
-	return b.hot.scan(p, from, limit), true
+	return b.hot.scan(l.stream, from, limit), p.view(l), true
 }
 
-// scanBack returns the positions of the stretches for ReadBack, and the stream's first offset.
+// scanBack returns the positions of the stretches for ReadBack, and the first offset of their leg.
 func (r *Reader) scanBack(s Stream, before uint64, maxBytes int) (found []Located, first uint64, err error) {
 	for bytes := 0; bytes < maxBytes; {
 		want := positions(maxBytes - bytes)
 		r.mu.Lock()
-		start, next := r.broker.Offsets(s)
-		before = min(before, next)
-		var part []Located
-		if p := r.broker.partitions[s]; p != nil && before > start {
-			part = r.broker.hot.scanBack(p, before, want)
-		}
+		part, v, ok := r.broker.scanMemoryBack(s, before, want)
 		r.mu.Unlock()
-		if first = start; before <= start {
+		if !ok || len(found) > 0 && v.Stream != found[0].Stream {
 			break
 		}
-		if len(part) == 0 {
-			if part, err = r.log.ScanBack(s, before, want); err != nil {
-				return nil, 0, fmt.Errorf("look up offset %d of %v backwards: %w", before, s, err)
+		if first, before = v.first, min(before, v.next); len(part) == 0 {
+			if part, err = r.log.ScanBack(v.Stream, before, want); err != nil {
+				return nil, 0, fmt.Errorf("look up offset %d of %v backwards: %w", before, v.Stream, err)
 			}
 		}
 		n := len(found)
 		for i := range part {
-			if end := part[i].Base + uint64(part[i].Count); bytes >= maxBytes || end <= start || part[i].Base >= before {
+			if bytes >= maxBytes || part[i].Next() <= first || part[i].Base >= before {
 				break
 			}
 			found = append(found, part[i])
@@ -357,112 +336,20 @@ func (r *Reader) scanBack(s Stream, before uint64, maxBytes int) (found []Locate
 			before = part[i].Base
 		}
 		if len(found) == n {
-			return nil, 0, fmt.Errorf("look up the batch below offset %d of %v: %w, although the first offset is %d", before, s, ErrNotStored, start)
+			return nil, 0, fmt.Errorf("look up the batch below offset %d of %v: %w, although the first offset is %d", before, v.Stream, ErrNotStored, first)
 		}
 	}
 	return found, first, nil
 }
 
-// mostBatches returns an upper bound for the number of batches in a stretch.
-func mostBatches(l *Located) int {
-	if l.Len > stretchBytes {
-		return 1
+// scanMemoryBack returns the leg with the offset before-1, and up to limit of its stretches from the
+// hot index. ok is false if the partition has no offset below "before".
+func (b *Broker) scanMemoryBack(s Stream, before uint64, limit int) (found []Located, v legView, ok bool) {
+	p := b.partitions[s]
+	if p == nil || min(before, p.Next) <= p.First {
+		return nil, v, false
 	}
-	return int(min(l.Count, l.Len/(HeaderBytes+batch.HeaderBytes)))
-}
-
-// fetch reads the given stretches from the log and returns their batches. If down is set, the
-// batches within each stretch are returned newest first.
-func (r *Reader) fetch(found []Located, down bool) ([]StoredBatch, error) {
-	most := 0
-	for i := range found {
-		most += mostBatches(&found[i])
-	}
-	batches := make([]StoredBatch, 0, most)
-	err := r.each(found, func(l Located, commands []byte) error {
-		n := len(batches)
-		err := decodeStretch(commands, l, func(b StoredBatch) { batches = append(batches, b) })
-		if down {
-			slices.Reverse(batches[n:])
-		}
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return batches, nil
-}
-
-// each reads stretches and passes each one to decode. If decode returns an error, the stretch is
-// reported as damaged. Stretches that lie close together in the log are fetched with a single read.
-// If they fill less than half of the read buffer, they are copied out of it, so that the buffer can
-// be freed.
-func (r *Reader) each(found []Located, decode func(l Located, commands []byte) error) error {
-	for i := 0; i < len(found); {
-		n, lo, hi := neighbours(found[i:])
-		span := make([]byte, hi-lo)
-		if err := r.log.ReadAt(span, Pos{Segment: found[i].Pos.Segment, Offset: lo}); err != nil {
-			return fmt.Errorf("read %d bytes at segment %d offset %d: %w", len(span), found[i].Pos.Segment, lo, err)
-		}
-		wanted := 0
-		for _, l := range found[i : i+n] {
-			wanted += int(l.Len)
-		}
-		for _, l := range found[i : i+n] {
-			at := l.Pos.Offset - lo
-			commands := span[at : at+int64(l.Len) : at+int64(l.Len)]
-			if wanted < len(span)/2 {
-				commands = slices.Clone(commands)
-			}
-			if err := decode(l, commands); err != nil {
-				return fmt.Errorf("offset %d of %v: %w", l.Base, l.Stream, &DamagedError{l.Pos, err})
-			}
-			i++
-		}
-	}
-	return nil
-}
-
-// decodeStretch calls fn for each batch in the commands of a stretch. It verifies the checksums of
-// the commands, and checks that the batches match the stretch's record in the index. After an
-// error, the caller must discard the batches that fn has already received.
-func decodeStretch(commands []byte, stretch Located, fn func(StoredBatch)) error {
-	l := stretch // the position of the current batch
-	for len(commands) > 0 {
-		stored, rest, err := nextStored(commands)
-		if err != nil {
-			return err
-		}
-		if stored.UID != l.UID || stored.Partition != l.Partition {
-			return malformed("the batch does not match the index")
-		}
-		l.Count = uint32(stored.Batch.Count())
-		l.Len = uint32(len(commands) - len(rest))
-		l.TS = stored.Stamp.TS
-		fn(StoredBatch{Located: l, Stamp: stored.Stamp, ClientTime: stored.ClientTime, Batch: stored.Batch})
-		l.Base += uint64(l.Count)
-		l.Offset += int64(l.Len)
-		l.Pos.Offset += int64(l.Len)
-		commands = rest
-	}
-	if stretch.Count == 0 || l.Base != stretch.Next() || l.TS != stretch.TS {
-		return malformed("the batch does not match the index")
-	}
-	return nil
-}
-
-// neighbours returns how many leading positions of found can be fetched with a single read, and the
-// byte range of that read.
-func neighbours(found []Located) (n int, lo, hi int64) {
-	lo = found[0].Pos.Offset
-	hi = lo + int64(found[0].Len)
-	for n = 1; n < len(found); n++ {
-		l := &found[n]
-		start, end := l.Pos.Offset, l.Pos.Offset+int64(l.Len)
-		if l.Pos.Segment != found[0].Pos.Segment || max(end, hi)-min(start, lo) > maxSpan || start > hi+maxHole || end < lo-maxHole {
-			break
-		}
-		lo, hi = min(lo, start), max(hi, end)
-	}
-	return n, lo, hi
+	before = min(before, p.Next)
+	l := p.legAt(before - 1)
+	return b.hot.scanBack(l.stream, before, limit), p.view(l), true
 }

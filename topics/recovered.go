@@ -19,8 +19,8 @@ const MaxTopicTraces = 1 << 14
 // offsets of consumer groups may refer to topics of which no other trace has survived.
 const uidGap = 1 << 20
 
-// maxTracedUID keeps the uids of later topics from overflowing.
-const maxTracedUID = 1 << 62
+// maxTracedUID keeps the uids of later topics from reaching those of hidden streams.
+const maxTracedUID = 1 << (uidBits - 1)
 
 // Recovered is the body of a Recovered command.
 type Recovered struct {

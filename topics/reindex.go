@@ -45,7 +45,7 @@ type Reindexed struct {
 
 // logged is a command that may have stored messages, or that affects which later ones are stored.
 type logged struct {
-	stamp, ts   uint64 // the timestamps of the command and of its messages, which differ after a restore
+	stamp, ts   uint64 // the timestamps of the command and of its messages, which differ if it is restored
 	base        uint64 // the offset of the first message, if the command is placed or restored
 	term, index uint64 // 0 if unknown
 	segment     uint64
@@ -55,7 +55,7 @@ type logged struct {
 
 	placed   bool // base is known
 	stored   bool // the command is known to have stored its messages
-	restored bool
+	restored bool // it has its offset: it is from a backup, or is a copy
 	stale    bool // its partition was chosen for an outdated number of partitions
 	begins   bool // it is known to begin a stretch
 }
@@ -127,12 +127,15 @@ func (x *Reindexer) decode(c *Command) (s Stream, l logged, ok bool) {
 	l = logged{stamp: c.Stamp.TS, ts: c.Stamp.TS, length: uint32(c.Len), sender: senderOf(c.Kind, &p)}
 	l.stale = p.Partitions != 0 && p.Partitions < x.partitions[p.UID]
 	if c.Kind == KindPublish {
-		l.count = uint32(p.Batch.Count())
+		l.count = p.offsets()
 		if p.Restored != nil {
 			l.restored, l.base, l.ts = true, p.Restored.Offset, p.Restored.TS
 		}
+		if p.Span != nil {
+			l.base = p.Span.From
+		}
 	}
-	return stream(p.UID, p.Partition), l, true
+	return p.stream(), l, true
 }
 
 // Finish returns the rows. It fails if another index file turns out to be damaged, or if the
@@ -174,9 +177,10 @@ func inLogOrder(commands []logged) []logged {
 	return kept
 }
 
-// lostPartition finds the offsets of one partition's commands.
+// lostPartition finds the offsets of one stream's commands.
 type lostPartition struct {
 	Stream
+	// First and Next are those of the stream's leg. Oldest is 0 unless the leg begins the partition.
 	Extent
 	reader   *Reader
 	commands []logged
@@ -197,12 +201,16 @@ type gap struct {
 // place finds the offsets of all live messages that covers does not list.
 func (p *lostPartition) place(covers []wal.Cover) error {
 	p.reader.mu.Lock()
-	p.Extent = p.reader.broker.Extent(p.Stream)
+	g := p.look(p.reader.broker)
 	covers = p.reader.broker.appendHotCover(covers, p.Stream)
 	p.reader.mu.Unlock()
 	if p.First == p.Next {
 		p.commands = nil
 		return nil
+	}
+	fill := p.fill
+	if p.Stream != owner(p.Stream) {
+		fill, covers = p.fillCopies, p.appendPlaced(covers)
 	}
 	covers = slices.DeleteFunc(covers, func(c wal.Cover) bool { return c.Next <= p.First || c.First >= p.Next })
 	slices.SortFunc(covers, func(a, b wal.Cover) int { return cmp.Compare(a.First, b.First) })
@@ -215,10 +223,9 @@ func (p *lostPartition) place(covers []wal.Cover) error {
 			p.unlisted -= int64(l.length)
 		}
 	}
-	g := gap{from: p.First}
 	for _, c := range append(covers, wal.Cover{First: p.Next, Next: p.Next, FirstTS: math.MaxUint64}) {
 		if g.until, g.before = c.First, c.FirstTS; g.from < g.until {
-			if err := p.fill(g); err != nil {
+			if err := fill(g); err != nil {
 				return err
 			}
 		}
@@ -231,9 +238,9 @@ func (p *lostPartition) place(covers []wal.Cover) error {
 
 // appendHotCover appends the messages of a stream that are in the hot index.
 func (b *Broker) appendHotCover(covers []wal.Cover, s Stream) []wal.Cover {
-	p := b.partitions[s]
+	l, _ := b.legOf(s)
 	for _, g := range b.hot.segments {
-		if items := g.items(p); len(items) > 0 {
+		if items := g.items(l.stream); len(items) > 0 {
 			first, last := &items[0], &items[len(items)-1]
 			c := wal.Cover{First: first.base, Next: last.end(), FirstTS: first.ts, LastTS: last.ts, LastTerm: g.entries[last.entry].term}
 			for i := range items {
@@ -288,7 +295,7 @@ func (p *lostPartition) fill(g gap) error {
 func (p *lostPartition) run(a *admission, start, end int, from, until uint64) error {
 	list := slices.DeleteFunc(slices.Clone(a.commands[start:end]), func(l *logged) bool { return l.count == 0 })
 	anchored := true
-	if from == p.First {
+	if from == p.First && p.Oldest != 0 {
 		// The commands may begin with expired messages. The extent tells which is the first live one.
 		i := slices.IndexFunc(list, func(l *logged) bool { return l.ts >= p.Oldest })
 		if anchored = i >= 0 && list[i].ts == p.Oldest; anchored {
@@ -334,7 +341,7 @@ func (p *lostPartition) fits(list []*logged, from, until uint64) bool {
 			return false
 		}
 	}
-	if from == p.First && list[0].count > 1 {
+	if from == p.First && p.Oldest != 0 && list[0].count > 1 {
 		return n >= until-from && n-uint64(list[0].count) < until-from && bytes == p.unlisted
 	}
 	return n == until-from
@@ -364,7 +371,7 @@ func (p *lostPartition) addRows() {
 			continue
 		}
 		rows := p.out.Rows[l.segment]
-		if n := len(rows) - 1; previous != nil && !l.begins && l.follows(previous) && l.base == previous.next() && l.index == previous.index && rows[n].Len+l.length <= stretchBytes {
+		if n := len(rows) - 1; previous != nil && !l.begins && l.follows(previous) && l.base == previous.next() && l.index == previous.index && joinable(rows[n].Len, l.length, rows[n].Count, l.count) {
 			rows[n].TS, rows[n].Count, rows[n].Len = l.ts, rows[n].Count+l.count, rows[n].Len+l.length
 		} else {
 			p.out.Rows[l.segment] = append(rows, StreamRecord{

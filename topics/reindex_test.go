@@ -178,7 +178,7 @@ func TestReindexerAgreesWithApply(t *testing.T) {
 				t.Fatalf("seed %d: offset %d is %+v, %v; want %+v", seed, b.Base, got.Located, err, b.Located)
 			}
 		}
-		if cut, err := r.cut(u.s, u.broker.Extent(u.s), func(*Located, uint64) bool { return true }); cut.First != next {
+		if cut, err := r.cut(u.s, u.broker.Cleaning(u.s), func(*Located, uint64) bool { return true }); cut.First != next {
 			t.Fatalf("seed %d: retention stops at %d of %d: %v", seed, cut.First, next, err)
 		}
 	}

@@ -182,7 +182,7 @@ func TestRetentionIsExactToTheBatch(t *testing.T) {
 		case 2:
 			expired = g.all[i-1].Stamp.TS
 		}
-		c, err := x.cut(g.s, e, keep, expired)
+		c, err := x.cut(g.s, Cleaning{Extent: e}, keep, expired)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -204,7 +204,7 @@ func TestDamagedStretchIsNotCutInside(t *testing.T) {
 	if c, err := r.CutBefore(s, 2); err == nil {
 		t.Errorf("cut %+v", c)
 	}
-	if c, err := NewExpiry(r, g.leader, Retention{}).cut(s, g.broker.Extent(s), Retention{Messages: 1}, 0); err != nil || c.First != 3 {
+	if c, err := NewExpiry(r, g.leader, Retention{}).cut(s, g.broker.Cleaning(s), Retention{Messages: 1}, 0); err != nil || c.First != 3 {
 		t.Errorf("cut %+v, %v", c, err)
 	}
 }

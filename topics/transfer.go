@@ -129,16 +129,7 @@ func (c *Chunk) Check(f *Fetch) error {
 	return nil
 }
 
-// FirstLive returns the first offset of a stream, or math.MaxUint64 if the shard does not have the
-// stream.
-func (b *Broker) FirstLive(s Stream) uint64 {
-	if p := b.partitions[s]; p != nil {
-		return p.First
-	}
-	return math.MaxUint64
-}
-
-// Removed returns a number that changes when messages expire or are deleted.
+// Removed returns a number that changes when messages expire, are replaced by copies, or are deleted.
 func (b *Broker) Removed() uint64 { return b.removals }
 
 // Unindexed finds the live batches that are not in an index file yet, in the entries with indexes
@@ -156,8 +147,8 @@ func (b *Broker) Unindexed(first, last uint64) func() []Located {
 			continue
 		}
 		fixed := &hotSegment{number: g.number, entries: g.entries}
-		for p, s := range g.streams {
-			streams = append(streams, liveStream{sealedStream{p.Stream, s.items}, fixed, p.First})
+		for name, s := range g.streams {
+			streams = append(streams, liveStream{sealedStream{*name, s.items}, fixed, b.FirstLive(*name)})
 		}
 	}
 	return func() (found []Located) {

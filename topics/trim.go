@@ -1,8 +1,10 @@
 package topics
 
 import (
-	"errors"
+	"slices"
 	"sort"
+
+	"github.com/wiber/wiber/member/sim/planted"
 )
 
 // Extent describes the messages that are currently stored in a partition.
@@ -21,14 +23,22 @@ func (b *Broker) Extent(s Stream) Extent {
 }
 
 // Cut removes the oldest messages of a partition. It has no effect unless the partition's first
-// offset is still From when the cut is applied.
+// offset is still From when the cut is applied, and no copy has replaced its offsets since it was
+// computed.
 type Cut struct {
 	Stream
 	From, First uint64 // the first offset before and after the cut
 	Bytes       uint64 // size of the removed batches
 	Oldest      uint64 // timestamp of the message at First, 0 if no message is left
 
+	seen progress  // the partition's pass and cursor when the cut was computed
 	keep Retention // the retention limits that led to this cut; not written to the log
+}
+
+// progress is how far the key compaction of a partition has come; see Cleaning.
+type progress struct {
+	pass   uint32
+	cursor uint64
 }
 
 func (c *Cut) fields(x *coder) {
@@ -43,7 +53,23 @@ const maxCuts = 1024
 // trim is the body of a Trim command.
 type trim struct{ Cuts []Cut }
 
-func (c *trim) fields(x *coder) { repeated(x, &c.Cuts, maxCuts, (*Cut).fields) }
+func (c *trim) fields(x *coder) {
+	repeated(x, &c.Cuts, maxCuts, (*Cut).fields)
+	if !x.optional(c.namesPasses()) {
+		return
+	}
+	for i := range c.Cuts {
+		x.u32(&c.Cuts[i].seen.pass)
+		x.u64(&c.Cuts[i].seen.cursor)
+	}
+	if !c.namesPasses() {
+		x.fail()
+	}
+}
+
+func (c *trim) namesPasses() bool {
+	return slices.ContainsFunc(c.Cuts, func(c Cut) bool { return c.seen.pass != 0 })
+}
 
 // NewTrim returns the request that applies a cut. In the request's Result, Offset is the number of
 // cuts that took effect, so it is 0 if the cut was no longer valid.
@@ -51,15 +77,19 @@ func NewTrim(c Cut) Request { return Request{Kind: KindTrim, Body: encode(&trim{
 
 // trim advances the first offsets of partitions. A first offset never decreases and never exceeds
 // the next offset.
-func (b *Broker) trim(_ *Entry, c *Command, r *Result) {
+func (b *Broker) trim(e *Entry, c *Command, r *Result) {
 	var f trim
 	if !c.read(&f, r) {
 		return
 	}
+	if f.namesPasses() && EntryLevel(e.Data) < CompactionLevel {
+		r.Code = Malformed
+		return
+	}
 	for i := range f.Cuts {
 		cut := &f.Cuts[i]
-		if p := b.partitions[cut.Stream]; p != nil && cut.fits(&p.Extent) {
-			p.Extent = Extent{First: cut.First, Next: p.Next, Bytes: p.Bytes - cut.Bytes, Oldest: cut.Oldest}
+		if p := b.partitions[cut.Stream]; p != nil && cut.fits(&p.Extent) && !cut.copiedSince(p.passes) {
+			p.advance(Extent{First: cut.First, Next: p.Next, Bytes: p.Bytes - cut.Bytes, Oldest: cut.Oldest})
 			b.remove(cut.Bytes)
 			b.touch(p)
 			r.Offset++
@@ -72,6 +102,15 @@ func (b *Broker) trim(_ *Entry, c *Command, r *Result) {
 // its Oldest is 0, which is wrong if the new messages remain.
 func (c *Cut) fits(e *Extent) bool {
 	return c.From == e.First && c.First > e.First && c.First <= e.Next && c.Bytes <= e.Bytes && (c.First == e.Next) == (c.Oldest == 0)
+}
+
+// copiedSince reports whether copies have replaced the batches from which Bytes and Oldest were
+// computed. Oldest comes from the batch at First.
+func (c *Cut) copiedSince(now *passes) bool {
+	if now == nil || planted.Bug == planted.StaleCut {
+		return false
+	}
+	return now.pass != c.seen.pass || now.cursor != c.seen.cursor && c.First >= c.seen.cursor
 }
 
 const (
@@ -88,7 +127,7 @@ const (
 // during the call.
 func (r *Reader) CutBefore(s Stream, offset uint64) (Cut, error) {
 	r.mu.Lock()
-	e := r.broker.Extent(s)
+	e := r.broker.Cleaning(s)
 	r.mu.Unlock()
 	c, err := r.cut(s, e, func(b *Located, _ uint64) bool { return b.Next() <= offset })
 	if err != nil || c.Oldest == 0 || c.First >= offset {
@@ -96,29 +135,27 @@ func (r *Reader) CutBefore(s Stream, offset uint64) (Cut, error) {
 	}
 	// The cut so far ends at a batch boundary. Read the next batch to see whether offset is inside
 	// it. If the cut stopped early because a stretch is damaged, this read reports the damage.
-	kept, err := r.At(s, c.First)
-	switch {
-	case errors.Is(err, ErrNoBatch):
-		return Cut{}, nil
-	case err != nil:
+	kept, err := r.ReadRanges(s, c.First, 1)
+	if err != nil || len(kept) == 0 {
 		return Cut{}, err
-	case offset < kept.Next():
+	}
+	if _, next := kept[0].Range(); offset < next {
 		c.First = offset
 	}
 	return c, nil
 }
 
-// cut returns a Cut for a partition whose extent is e. It goes through the batches from the oldest,
+// cut returns a Cut for a partition whose state is e. It goes through the batches from the oldest,
 // and includes them in the Cut until remove returns false. remove is called with b, which is either
-// one batch or a whole stretch, and with bytesAfter, which is the size that the partition would
+// one range or a whole stretch, and with bytesAfter, which is the size that the partition would
 // have without b and all older batches.
-func (r *Reader) cut(s Stream, e Extent, remove func(b *Located, bytesAfter uint64) bool) (Cut, error) {
+func (r *Reader) cut(s Stream, e Cleaning, remove func(b *Located, bytesAfter uint64) bool) (Cut, error) {
 	r.log.Pin()
 	defer r.log.Unpin()
-	c := Cut{Stream: s, From: e.First, First: e.First}
+	c := Cut{Stream: s, From: e.First, First: e.First, seen: progress{e.Pass, e.Cursor}}
 	after := func(b *Located) uint64 { return e.Bytes - min(e.Bytes, c.Bytes+uint64(b.Len)) }
 	for scanned := 0; c.First < e.Next; {
-		found, _, _, err := r.locate(s, c.First, locatedAtOnce)
+		found, _, err := r.locate(s, c.First, locatedAtOnce)
 		if err != nil || len(found) == 0 || found[0].Base > c.First {
 			// If err is nil, the partition was trimmed or deleted during this call. The empty Cut
 			// removes nothing.

@@ -50,7 +50,7 @@ func (g *Replica) SubmitAndApply(r topics.Request, done func(topics.Result, erro
 
 // checkLevel returns an error if a request needs a higher level than the cluster has.
 func (s *Set) checkLevel(r topics.Request) error {
-	return s.CheckLevel("this", r.Kind.Level())
+	return s.CheckLevel("this", r.Level())
 }
 
 // CheckLevel returns an error if a feature needs a higher level than the cluster has.
