@@ -155,6 +155,7 @@ func golden(t *testing.T, name string, b []byte, otherwise string) {
 // replicas. Encoding a decoded command gives the original bytes again.
 func FuzzApply(f *testing.F) {
 	f.Add(goldenEntry(f))
+	f.Add(spanEntry(f))
 	f.Add([]byte{})
 	g := newGroup(f)
 	for i := range 5 {

@@ -299,7 +299,6 @@ func (p *lostPartition) run(a *admission, start, end int, from, until uint64) er
 		// The commands may begin with expired messages. The extent tells which is the first live one.
 		i := slices.IndexFunc(list, func(l *logged) bool { return l.ts >= p.Oldest })
 		if anchored = i >= 0 && list[i].ts == p.Oldest; anchored {
-			p.out.Inferred = p.out.Inferred || i > 0 && list[i].follows(list[i-1])
 			list = list[i:]
 			list[0].stored = true
 		}
@@ -369,6 +368,9 @@ func (p *lostPartition) addRows() {
 		l := &p.commands[i]
 		if !l.placed {
 			continue
+		}
+		if i > 0 && l.base <= p.First && !l.begins && !p.commands[i-1].placed && l.follows(&p.commands[i-1]) {
+			p.out.Inferred = true // on other replicas, its stretch may begin with commands that are not live
 		}
 		rows := p.out.Rows[l.segment]
 		if n := len(rows) - 1; previous != nil && !l.begins && l.follows(previous) && l.base == previous.next() && l.index == previous.index && joinable(rows[n].Len, l.length, rows[n].Count, l.count) {

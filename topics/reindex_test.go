@@ -102,8 +102,11 @@ func (u *unruly) fill(r *Reader) {
 	}
 }
 
-func (l *memoryLog) covers(Stream) (list []wal.Cover, err error) {
+func (l *memoryLog) covers(s Stream) (list []wal.Cover, err error) {
 	for _, rows := range l.index {
+		if rows = slices.DeleteFunc(slices.Clone(rows), func(r StreamRecord) bool { return r.Stream != s }); len(rows) == 0 {
+			continue
+		}
 		first, last := rows[0], rows[len(rows)-1]
 		c := wal.Cover{First: first.Base, Next: last.Next(), FirstTS: first.TS, LastTS: last.TS, LastTerm: last.Term}
 		for _, r := range rows {
@@ -222,6 +225,7 @@ func FuzzReindexer(f *testing.F) {
 		f.Add(uint8(i), e.Data, false)
 	}
 	f.Add(uint8(0), goldenEntry(f), true)
+	f.Add(uint8(0), spanEntry(f), false)
 	f.Fuzz(func(t *testing.T, replaced uint8, data []byte, inStore bool) {
 		x, end := NewReindexer(NewReader(new(sync.Mutex), g.broker, g.log), g.log.covers), int64(4096)
 		for i, e := range g.log.entries {
