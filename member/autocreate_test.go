@@ -21,7 +21,7 @@ func TestRefusedTopicIsNotCreatedByItsFirstUse(t *testing.T) {
 		return fmt.Sprintf("error %d, %d partitions", topic.ErrorCode, len(topic.Partitions))
 	}
 	eventually(t, 20*time.Second, func() bool { return use("other") == "error 0, 3 partitions" })
-	for _, step := range []struct{ policy, want string }{{"compact", "40; error 3, 0 partitions"}, {"delete", "0; error 0, 2 partitions"}} {
+	for _, step := range []struct{ policy, want string }{{"", "40; error 3, 0 partitions"}, {"delete", "0; error 0, 2 partitions"}} {
 		req := &kmsg.CreateTopicsRequest{Version: 4, TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "orders", NumPartitions: 2, ReplicationFactor: 1,
 			Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "cleanup.policy", Value: &step.policy}}}}}
 		code := askKafka[*kmsg.CreateTopicsResponse](t, spec, req).Topics[0].ErrorCode

@@ -82,6 +82,12 @@ func (t *Topic) AsStored(old *Topic) *Topic {
 	default:
 		*c = Compaction{}
 	}
+	// Kafka's policy may have an annotation with the order of its items, which must not outlast it.
+	const kafkaPolicy = AnnotationKafkaPrefix + "cleanup.policy"
+	if old != nil && old.Spec.Compaction.Policy == CompactAndExpire && after.Spec.Compaction.Policy != CompactAndExpire &&
+		strings.Contains(after.Annotations[kafkaPolicy], "compact") {
+		delete(after.Annotations, kafkaPolicy)
+	}
 	return after
 }
 

@@ -14,6 +14,8 @@ type Rules struct {
 	RecordBytes int
 	// Earliest and Latest limit the timestamps of the records, in milliseconds.
 	Earliest, Latest int64
+	// NeedsKey refuses records whose key is null.
+	NeedsKey bool
 }
 
 // noTimestamp is the timestamp of a record that has none. No limit applies to it.
@@ -36,9 +38,18 @@ func (e *TimeError) Error() string {
 	return fmt.Sprintf("record %d has the timestamp %d, and the earliest that the topic accepts is %d", e.Records[0], e.Timestamp, e.Earliest)
 }
 
+// KeyError means that records have no key, although the Rules need one.
+type KeyError struct {
+	// Records has the positions of the first such records in the batch: up to 16, or for a large batch
+	// up to 1,024.
+	Records []int32
+}
+
+func (e *KeyError) Error() string { return fmt.Sprintf("record %d has no key", e.Records[0]) }
+
 // Admit checks a new batch of a Kafka producer. It is like CheckMessages, but also decompresses the
-// records and checks them, and returns a *TimeError if their timestamps break the rules. The argument
-// reserve is described at IterateReserved.
+// records and checks them, and returns a *TimeError or a *KeyError if they break the rules. The
+// argument reserve is described at IterateReserved.
 //
 // If the header's highest timestamp is not that of the records, Admit corrects it and the checksum in
 // b, because a search by time relies on it. Admit does not allocate for a valid uncompressed batch.
@@ -67,6 +78,11 @@ func Admit(b Batch, rules Rules, reserve func(bytes int) bool) error {
 			return err
 		}
 	}
+	if rules.NeedsKey {
+		if err := checkKeys(b, records); err != nil {
+			return err
+		}
+	}
 	if int64(binary.BigEndian.Uint64(b[atMaxTimestamp:])) != highest {
 		binary.BigEndian.PutUint64(b[atMaxTimestamp:], uint64(highest))
 		binary.BigEndian.PutUint32(b[atCRC:], b.sum())
@@ -89,6 +105,29 @@ func (r Rules) checkTimes(b Batch, records []byte) error {
 		return nil
 	}
 	return e
+}
+
+// checkKeys checks that all of b's records, which must be valid and decompressed, have a key.
+func checkKeys(b Batch, records []byte) error {
+	most := min(max(len(b)/32, 16), 1024) // a small request must not cause a large response
+	var keyless []int32
+	for len(records) > 0 && len(keyless) < most {
+		var r Record
+		body, rest, err := splitRecord(records)
+		if err == nil {
+			_, err = parseRecord(body, &r, false)
+		}
+		if err != nil {
+			return err
+		}
+		if records = rest; r.Key == nil {
+			keyless = append(keyless, r.OffsetDelta)
+		}
+	}
+	if len(keyless) == 0 {
+		return nil
+	}
+	return &KeyError{keyless}
 }
 
 // Damaged reports whether b looks as if it had changed on its way: it does not match its checksum, or

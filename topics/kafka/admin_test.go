@@ -141,7 +141,7 @@ func TestCreateTopics(t *testing.T) {
 			{createRequest("x", v1alpha1.MaxPartitions+1, 3), 37},
 			{createRequest("x", 1, 4), 38},
 			{validate(assigned), 0},
-			{createRequest("x", 1, 3, "cleanup.policy", "compact"), 40},
+			{createRequest("x", 1, 3, "cleanup.policy", ""), 40},
 		} {
 			r.equal(show(x.req), ask[*kmsg.CreateTopicsResponse](c, x.req).Topics[0].ErrorCode, x.want)
 		}
@@ -203,7 +203,7 @@ func TestConfigs(t *testing.T) {
 		r.equal("accepted", []code{alter(set, "retention.ms", "3600000"), alter(set, "retention.bytes", "9000000"), alter(set, "max.message.bytes", "100")}, "[0 0 0]")
 		r.equal("refused", []code{
 			alter(set, "segment.days", "1"), alter(set, "retention.ms", "soon"), alter(set, "retention.ms", "-2"),
-			alter(set, "max.message.bytes", "-1"), alter(set, "message.timestamp.type", "LogAppendTime"), alter(add, "cleanup.policy", "compact"),
+			alter(set, "max.message.bytes", "-1"), alter(set, "message.timestamp.type", "LogAppendTime"), alter(add, "cleanup.policy", "shrink"),
 		}, "[40 40 40 40 40 40]")
 		r.equal("set", c.ownConfigs(), "[max.message.bytes=100 retention.bytes=9000000 retention.ms=3600000]")
 		c.send(produceRequest("orders", 0, records(101, 1)))

@@ -15,7 +15,7 @@ const invalidTimestamp code = 32
 
 // admit checks a batch for the topic t, and may correct its header; see batch.Admit.
 func (p *publish) admit(ctx context.Context, t *topics.Topic, b batch.Batch) error {
-	rules := batch.Rules{RecordBytes: int(t.Spec.MaxMessageBytes)}
+	rules := batch.Rules{RecordBytes: int(t.Spec.MaxMessageBytes), NeedsKey: t.Spec.Compacted()}
 	rules.Earliest, rules.Latest = kafkaconfig.TimestampRange(t, p.c.now)
 	var err error
 	if b.Whole() && b.Compressed() {
@@ -27,10 +27,12 @@ func (p *publish) admit(ctx context.Context, t *topics.Topic, b batch.Batch) err
 		return nil
 	}
 	if e, ok := errors.AsType[*batch.TimeError](err); ok {
-		for _, i := range e.Records {
-			p.out.ErrorRecords = append(p.out.ErrorRecords, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: i})
-		}
+		p.blame(e.Records)
 		return errorf(invalidTimestamp, "%v; see its settings message.timestamp.before.max.ms and message.timestamp.after.max.ms", e)
+	}
+	if e, ok := errors.AsType[*batch.KeyError](err); ok {
+		p.blame(e.Records)
+		return errorf(invalidRecord, "topic %s is compacted, so every record needs a key, but %v", t.Name, e)
 	}
 	// Clients retry after CORRUPT_MESSAGE, which helps only if the batch was damaged on its way.
 	switch {
@@ -42,6 +44,13 @@ func (p *publish) admit(ctx context.Context, t *topics.Topic, b batch.Batch) err
 		return errTransactions
 	}
 	return errorf(invalidRecord, "%v", err)
+}
+
+// blame lists the records because of which the batch is refused.
+func (p *publish) blame(records []int32) {
+	for _, i := range records {
+		p.out.ErrorRecords = append(p.out.ErrorRecords, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: i})
+	}
 }
 
 // now returns the cluster's time in microseconds, or the node's own if the backend does not tell it.

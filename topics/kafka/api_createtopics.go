@@ -90,6 +90,9 @@ func (c *conn) createTopic(ctx context.Context, want kmsg.CreateTopicsRequestTop
 	}
 	t := v1alpha1.NewTopic()
 	t.Name, t.Spec.DeletionPolicy = want.Topic, v1alpha1.DeletionDelete
+	if !c.who.IsAdmin() && levelOf(c.backend) >= topics.CompactionLevel {
+		t.Annotations = map[string]string{kafkaconfig.CreatorAnnotation: c.who.Name()}
+	}
 	badConfig := c.setInitialConfigs(t, want.Configs)
 	refusal := c.setPartitions(t, want)
 	if badConfig != nil {
@@ -142,7 +145,7 @@ func (s *Server) setInitialConfigs(t *v1alpha1.Topic, configs []kmsg.CreateTopic
 			return err
 		}
 	}
-	return nil
+	return kafkaconfig.CheckConflicts(t)
 }
 
 // setPartitions gives a new topic its number of partitions, and checks the replicas. Every topic is

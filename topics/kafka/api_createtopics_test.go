@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
 	"github.com/wiber/wiber/topics/wire"
 )
@@ -38,10 +39,10 @@ func TestCreateTopicsDecidesForEachTopic(t *testing.T) {
 		c := r.dial()
 		r.equal("results", c.createAll(
 			createRequest("twice", 1, 1), createRequest("twice", 2, 1), null,
-			createRequest("orders", 0, 9, "cleanup.policy", "compact"),
-			createRequest("compacted", 0, 9, "cleanup.policy", "compact"),
+			createRequest("orders", 0, 9, "cleanup.policy", "shrink"),
+			createRequest("bad", 0, 9, "cleanup.policy", "shrink"),
 			createRequest("streams", 3, 1, "segment.bytes", "52428800", "min.insync.replicas", "1", "segment.ms", "0", "segment.ms", "5"),
-		), "[twice:42 null:40 orders:36 compacted:40 streams:0]")
+		), "[twice:42 null:40 orders:36 bad:40 streams:0]")
 		r.equal("topics", c.topics(metadataRequest(false)), "[orders:2 streams:3 __consumer_offsets:1]")
 	})
 }
@@ -102,6 +103,7 @@ func (b *autoCreator) WithholdTopic(_ context.Context, name, _ string) error {
 func TestOnlyUnsupportedSettingsWithholdATopic(t *testing.T) {
 	b := &autoCreator{}
 	serveWith(t, func(o *Options) { b.Backend, o.Backend = o.Backend, b }, func(r *rig) {
+		r.set(func(s *nodeState) { s.level = topics.CompactionLevel - 1 })
 		c, trial := r.dial(), createRequest("trial", 1, 1, "cleanup.policy", "compact")
 		trial.ValidateOnly = true
 		c.createAll(trial)

@@ -3,12 +3,14 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
+	"github.com/wiber/wiber/topics/internal/kafkaconfig"
 )
 
 func init() {
@@ -24,7 +26,7 @@ func (c *conn) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest
 	resp := req.ResponseKind().(*kmsg.DeleteRecordsResponse)
 	current := c.catchUp(ctx, backend.Catalogue)
 	for _, want := range req.Topics {
-		t, denied := c.authorizedTopic(want.Topic)
+		t, denied := c.purgeableTopic(want.Topic)
 		topic := kmsg.DeleteRecordsResponseTopic{Topic: want.Topic}
 		for _, p := range want.Partitions {
 			first, err := int64(-1), errNotLeader
@@ -38,6 +40,16 @@ func (c *conn) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest
 	return resp
 }
 
+// purgeableTopic is like authorizedTopic, but also admits the topic's creator while it may write to
+// the topic. Kafka Streams purges its repartition topics.
+func (c *conn) purgeableTopic(name string) (*topics.Topic, error) {
+	creator := topics.Annotation{Key: kafkaconfig.CreatorAnnotation, Value: c.who.Name()}
+	if t, ok := c.backend.Topic(name); ok && slices.Contains(t.Annotations, creator) && c.who.May(access.NeedWrite, name) {
+		return t, nil
+	}
+	return c.authorizedTopic(name)
+}
+
 // deleteBelow removes the messages below an offset, and returns the partition's first offset, or -1
 // after an error. This node does not have to be the partition's leader.
 func (s *Server) deleteBelow(ctx context.Context, t *topics.Topic, number int32, offset int64) (int64, error) {
@@ -47,6 +59,8 @@ func (s *Server) deleteBelow(ctx context.Context, t *topics.Topic, number int32,
 		return -1, err
 	case t == offsetsTopic:
 		return -1, errorf(invalidTopic, "%s is an internal topic", t.Name)
+	case t.Spec.Compaction.Policy == topics.Compact:
+		return -1, errorf(policyViolation, "records cannot be deleted from topic %s, which has cleanup.policy=compact", t.Name)
 	case !s.catchUp(ctx, s.raftGroup(p)):
 		return -1, errNotLeader
 	}

@@ -91,7 +91,7 @@ func (s *Server) topicConfigs(t *v1alpha1.Topic) []config {
 	all := make([]config, len(settings))
 	for i := range settings {
 		setting := &settings[i]
-		x := defaultConfig(setting, cluster)
+		x := defaultConfig(setting, t, cluster)
 		if value, ok := setting.Own(t, cluster); ok {
 			x.Value, x.Source = new(value), kmsg.ConfigSourceDynamicTopicConfig
 			x.ConfigSynonyms = slices.Insert(x.ConfigSynonyms, 0, synonym{Name: x.Name, Value: x.Value, Source: x.Source})
@@ -101,8 +101,8 @@ func (s *Server) topicConfigs(t *v1alpha1.Topic) []config {
 	return all
 }
 
-func defaultConfig(setting *kafkaconfig.Setting, cluster kafkaconfig.Cluster) config {
-	value, configured := setting.Default(cluster)
+func defaultConfig(setting *kafkaconfig.Setting, t *v1alpha1.Topic, cluster kafkaconfig.Cluster) config {
+	value, configured := setting.DefaultFor(t, cluster)
 	x := config{Name: setting.Name, Value: &value, Source: brokerSource(configured), ConfigType: kmsg.ConfigType(setting.Type), Documentation: &setting.Doc}
 	if setting.Broker != "" {
 		x.ConfigSynonyms = []synonym{{Name: setting.Broker, Value: x.Value, Source: x.Source}}
@@ -120,9 +120,9 @@ func brokerSource(configured bool) kmsg.ConfigSource {
 // brokerConfigs returns the defaults for topics, and those other settings of Kafka's brokers that
 // have an equivalent. All nodes have the same, except for the id.
 func (s *Server) brokerConfigs(id string) (all []config) {
-	cluster, settings := s.configCluster(), kafkaconfig.All()
+	cluster, settings, plain := s.configCluster(), kafkaconfig.All(), v1alpha1.NewTopic()
 	for i := range settings {
-		if x := defaultConfig(&settings[i], cluster); settings[i].Broker != "" {
+		if x := defaultConfig(&settings[i], plain, cluster); settings[i].Broker != "" {
 			x.Name, x.ReadOnly = settings[i].Broker, true
 			all = append(all, x)
 		}

@@ -20,7 +20,7 @@ type resource struct {
 type configChange = kmsg.IncrementalAlterConfigsRequestResourceConfig
 
 func (s *Server) configCluster() kafkaconfig.Cluster {
-	return kafkaconfig.Cluster{Nodes: s.replicationFactor(), Retention: s.o.Retention}
+	return kafkaconfig.Cluster{Nodes: s.replicationFactor(), Retention: s.o.Retention, Level: levelOf(s.backend)}
 }
 
 // applyChange changes a setting of t. Only a deletion may have no value.
@@ -91,6 +91,9 @@ func (c *conn) alter(ctx context.Context, a alteration) error {
 			if err := applyChange(t, change, cluster); err != nil {
 				return errorf(invalidConfig, "%v", err)
 			}
+		}
+		if err := kafkaconfig.CheckConflicts(t); err != nil {
+			return errorf(invalidConfig, "%v", err)
 		}
 		return nil
 	})

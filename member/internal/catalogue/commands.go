@@ -154,7 +154,8 @@ func newChange(old, t *v1alpha1.Topic) (topics.TopicChange, error) {
 	if t.Spec.Compaction.Policy == "" {
 		stored.Spec.Compaction = v1alpha1.Compaction{} // Apply keeps it, even if old is outdated
 	}
-	change := topics.TopicChange{Name: t.Name, Spec: topicSpec(stored.Spec), SetAnnotations: t.Annotations != nil,
+	change := topics.TopicChange{Name: t.Name, Spec: topicSpec(stored.Spec),
+		SetAnnotations:   t.Annotations != nil || old != nil && !maps.Equal(old.Annotations, stored.Annotations),
 		RemoveCompaction: t.Spec.Compaction.Policy == v1alpha1.CompactionNone && old != nil && old.Spec.Compacted()}
 	if change.SetAnnotations {
 		for _, key := range slices.Sorted(maps.Keys(stored.Annotations)) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"sort"
 	"strconv"
 	"time"
@@ -137,10 +138,10 @@ func (f *Fake) CreateTopic(ctx context.Context, want *v1alpha1.Topic) (*v1alpha1
 
 func (f *Fake) putLocked(want *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, error) {
 	effect := topics.Created
-	after := want.WithStoredAnnotations(nil)
+	after := want.AsStored(nil)
 	old, exists := f.topics[want.Name]
 	if exists {
-		after = want.WithStoredAnnotations(&old.object)
+		after = want.AsStored(&old.object)
 		if old.object.Spec == after.Spec && maps.Equal(old.object.Annotations, after.Annotations) {
 			return old.object.Clone(), topics.Unchanged, nil
 		}
@@ -163,6 +164,15 @@ func (f *Fake) putLocked(want *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, 
 		Name: want.Name, UID: uid, Generation: uint64(after.Generation), Partitions: uint32(after.Spec.Partitions),
 		Spec: topics.Spec{MaxMessageBytes: uint32(after.Spec.MaxMessageBytes)},
 	}}
+	switch after.Spec.Compaction.Policy {
+	case v1alpha1.Compact:
+		t.Spec.Compaction.Policy = topics.Compact
+	case v1alpha1.CompactAndExpire:
+		t.Spec.Compaction.Policy = topics.CompactAndExpire
+	}
+	for _, key := range slices.Sorted(maps.Keys(after.Annotations)) {
+		t.Annotations = append(t.Annotations, topics.Annotation{Key: key, Value: after.Annotations[key]})
+	}
 	f.topics[want.Name] = t
 	for p := range t.Partitions {
 		if s := t.Stream(p); f.parts[s] == nil {

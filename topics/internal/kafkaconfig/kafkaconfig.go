@@ -1,9 +1,9 @@
 // Package kafkaconfig has the settings of topics that Apache Kafka knows: their names, valid values
 // and defaults, and how a topic stores them. It does not know Kafka's requests.
 //
-// A topic stores each setting that a client has set in an annotation. Three settings have a field
-// in the topic's spec. They need the annotation only if the field cannot show the value, and the
-// field always takes precedence. Start reading at settings.go.
+// A topic stores each setting that a client has set in an annotation. Some settings also have a field
+// in the topic's spec, which always takes precedence. Except for those that tune compaction, they need
+// the annotation only if the field cannot show the value. Start reading at settings.go.
 package kafkaconfig
 
 import (
@@ -35,6 +35,7 @@ const (
 type Cluster struct {
 	Nodes     int
 	Retention v1alpha1.Retention
+	Level     topics.Level
 }
 
 func (c Cluster) majority() int64 { return int64(c.Nodes/2 + 1) }
@@ -50,6 +51,7 @@ type Setting struct {
 	// unsupported returns why Wiber would not do what a valid value asks for, or "". It may be nil.
 	unsupported func(value string, c Cluster) string
 	field       *field
+	tuning      *tuning
 }
 
 // field is a field of a topic's spec that holds a setting.
@@ -97,6 +99,19 @@ func (s *Setting) Default(c Cluster) (value string, configured bool) {
 	return format(s.field.preset), false
 }
 
+// DefaultFor is like Default, for the topic t. A compacted topic has other defaults.
+func (s *Setting) DefaultFor(t *v1alpha1.Topic, c Cluster) (value string, configured bool) {
+	if !t.Spec.Compacted() {
+		return s.Default(c)
+	}
+	if s.tuning != nil {
+		plain := v1alpha1.Topic{Spec: v1alpha1.TopicSpec{Compaction: v1alpha1.Compaction{Policy: v1alpha1.Compact}}}
+		return s.tuning.get(plain.AsStored(nil).Spec.Compaction), false
+	}
+	c.Retention = v1alpha1.Retention{}
+	return s.Default(c)
+}
+
 // emptyList stands for an empty value in an annotation, where "" would remove the setting.
 const emptyList = "[]"
 
@@ -110,6 +125,16 @@ func (s *Setting) Own(t *v1alpha1.Topic, c Cluster) (value string, ok bool) {
 		var err error
 		value, err = s.check(value, c)
 		ok = err == nil
+	}
+	switch {
+	case s.Name == cleanupPolicy:
+		if inSpec := policyValue(t); !ok || policyOf(value) != policyOf(inSpec) {
+			return inSpec, inSpec != ""
+		}
+	case s.tuning != nil:
+		if inSpec, differs := s.tuning.inSpec(t); differs {
+			return inSpec, true
+		}
 	}
 	if s.field == nil {
 		return value, ok
@@ -130,13 +155,27 @@ func (s *Setting) Set(t *v1alpha1.Topic, value string, c Cluster) error {
 	if err != nil {
 		return err
 	}
-	if s.field != nil {
+	shown := false // by the spec alone
+	switch {
+	case s.Name == cleanupPolicy:
+		setPolicy(t, policyOf(value))
+		shown = policyValue(t) == value
+	case s.tuning != nil:
+		s.tuning.clear(&t.Spec.Compaction)
+	case s.field != nil:
 		s.field.set(&t.Spec, number(value))
-		if n := s.field.get(&t.Spec); n != 0 && n == number(value) {
-			s.removeAnnotation(t)
-			return nil
-		}
+		n := s.field.get(&t.Spec)
+		shown = n != 0 && n == number(value)
 	}
+	if shown {
+		s.removeAnnotation(t)
+	} else {
+		s.annotate(t, value)
+	}
+	return nil
+}
+
+func (s *Setting) annotate(t *v1alpha1.Topic, value string) {
 	if value == "" {
 		value = emptyList
 	}
@@ -144,8 +183,11 @@ func (s *Setting) Set(t *v1alpha1.Topic, value string, c Cluster) error {
 		t.Annotations = map[string]string{}
 	}
 	t.Annotations[s.annotation()] = value
-	return nil
 }
+
+// CreatorAnnotation has the name of the client that created a topic with CreateTopics, unless that
+// was admin. Like a setting, it is kept by changes that omit it.
+const CreatorAnnotation = v1alpha1.AnnotationKafkaPrefix + "creator"
 
 // CheckAnnotations returns an error if a topic has an annotation that no Kafka client could have set.
 // The number of nodes does not count, so that a topic can be restored in a smaller cluster.
@@ -153,7 +195,7 @@ func CheckAnnotations(t *v1alpha1.Topic) error {
 	for _, key := range slices.Sorted(maps.Keys(t.Annotations)) {
 		name, ok := strings.CutPrefix(key, v1alpha1.AnnotationKafkaPrefix)
 		value := t.Annotations[key]
-		if !ok || value == "" {
+		if !ok || value == "" || key == CreatorAnnotation {
 			continue
 		}
 		if value == emptyList {
@@ -161,7 +203,10 @@ func CheckAnnotations(t *v1alpha1.Topic) error {
 		}
 		s, err := Find(name)
 		if err == nil {
-			_, err = s.check(value, Cluster{Nodes: math.MaxInt32})
+			value, err = s.check(value, Cluster{Nodes: math.MaxInt32, Level: topics.HighestLevel()})
+		}
+		if err == nil && name == cleanupPolicy && policyOf(value) != "" && t.Spec.Compaction.Policy == "" {
+			err = &UnsupportedError{name, value, "an annotation cannot set the policy; use spec.compaction.policy"}
 		}
 		if err != nil {
 			return fmt.Errorf("metadata.annotations: %s: %w", key, err)
@@ -172,7 +217,12 @@ func CheckAnnotations(t *v1alpha1.Topic) error {
 
 // Unset makes the topic use the default.
 func (s *Setting) Unset(t *v1alpha1.Topic) {
-	if s.field != nil {
+	switch {
+	case s.Name == cleanupPolicy:
+		setPolicy(t, "")
+	case s.tuning != nil:
+		s.tuning.clear(&t.Spec.Compaction)
+	case s.field != nil:
 		s.field.unset(&t.Spec)
 	}
 	s.removeAnnotation(t)

@@ -11,7 +11,7 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-var three = Cluster{Nodes: 3}
+var three = Cluster{Nodes: 3, Level: topics.HighestLevel()}
 
 func newTopic() *v1alpha1.Topic {
 	t := v1alpha1.NewTopic()
@@ -64,7 +64,7 @@ func TestValues(t *testing.T) {
 		"cleanup.policy=delete, delete":                  "delete",
 		"cleanup.policy=x":                               invalid,
 		"cleanup.policy=":                                unsupported,
-		"cleanup.policy=compact,delete":                  unsupported,
+		"cleanup.policy=compact, delete":                 "compact,delete",
 		"leader.replication.throttled.replicas=0:1, 1:2": "0:1,1:2",
 		"leader.replication.throttled.replicas=*,0:1":    invalid,
 		"message.timestamp.type=LogAppendTime":           unsupported,

@@ -11,12 +11,14 @@ import (
 
 const (
 	minInsyncReplicas = "min.insync.replicas"
+	cleanupPolicy     = "cleanup.policy"
+	maxCompactionLag  = "max.compaction.lag.ms"
+	minCompactionLag  = "min.compaction.lag.ms"
 	timestampAfter    = "message.timestamp.after.max.ms"
 	timestampBefore   = "message.timestamp.before.max.ms"
 
 	never = "9223372036854775807"
 
-	noCompaction  = "Has no effect: Wiber does not compact topics."
 	noCompression = "Has no effect: batches keep the compression that their producers have chosen."
 	noFlush       = "Has no effect: every record is synced to disk before it is acknowledged."
 	noQuotas      = "Has no effect: Wiber has no replication quotas."
@@ -26,14 +28,15 @@ const (
 
 // settings has the topic settings of Kafka 4.4, sorted by name.
 var settings = []Setting{
-	{Name: "cleanup.policy", Broker: "log.cleanup.policy", values: policies, preset: "delete",
-		Doc:         "How old records are removed. Only delete is supported, which applies the retention limits.",
-		unsupported: only("delete", "Wiber does not compact topics, and always applies their retention limits")},
+	{Name: cleanupPolicy, Broker: "log.cleanup.policy", values: policies, preset: "delete",
+		Doc:         "How old records are removed. delete applies the retention limits, and compact keeps the newest record of each key.",
+		unsupported: unsupportedPolicy},
 	{Name: "compression.gzip.level", Broker: "compression.gzip.level", values: gzipLevels, preset: "-1", Doc: noCompression},
 	{Name: "compression.lz4.level", Broker: "compression.lz4.level", values: integers(Int, 1, 17), preset: "9", Doc: noCompression},
 	{Name: "compression.type", Broker: "compression.type", values: oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"), preset: "producer", Doc: noCompression},
 	{Name: "compression.zstd.level", Broker: "compression.zstd.level", values: integers(Int, -131072, 22), preset: "3", Doc: noCompression},
-	{Name: "delete.retention.ms", Broker: "log.cleaner.delete.retention.ms", values: longFrom(0), preset: "86400000", Doc: noCompaction},
+	{Name: "delete.retention.ms", Broker: "log.cleaner.delete.retention.ms", values: longFrom(0), preset: "86400000", tuning: keepTombstones,
+		Doc: "How long a compacted topic keeps a tombstone after it was first cleaned."},
 	{Name: "errors.deadletterqueue.group.enable", values: booleans, preset: "false",
 		Doc: "Has no effect: Wiber has no share groups."},
 	{Name: "file.delete.delay.ms", Broker: "log.segment.delete.delay.ms", values: longFrom(0), preset: "60000", Doc: noSegments},
@@ -44,7 +47,8 @@ var settings = []Setting{
 	{Name: "leader.replication.throttled.replicas", values: replicas, Doc: noQuotas},
 	{Name: "local.retention.bytes", Broker: "log.local.retention.bytes", values: longFrom(-2), preset: "-2", Doc: noTiers},
 	{Name: "local.retention.ms", Broker: "log.local.retention.ms", values: longFrom(-2), preset: "-2", Doc: noTiers},
-	{Name: "max.compaction.lag.ms", Broker: "log.cleaner.max.compaction.lag.ms", values: longFrom(1), preset: never, Doc: noCompaction},
+	{Name: maxCompactionLag, Broker: "log.cleaner.max.compaction.lag.ms", values: longFrom(1), preset: never, tuning: maxLag,
+		Doc: "The age of an uncleaned record at which its partition is cleaned, whatever the dirty ratio is."},
 	{Name: "max.decompressed.message.bytes", Broker: "max.decompressed.message.bytes", values: intFrom(1), preset: "2147483639",
 		Doc:         "The size limit for a record in a compressed batch. Wiber's own limit is 16 MiB, and lower ones are not supported.",
 		unsupported: belowRecordLimit},
@@ -58,8 +62,10 @@ var settings = []Setting{
 	{Name: "message.timestamp.type", Broker: "log.message.timestamp.type", values: oneOf("CreateTime", "LogAppendTime"), preset: "CreateTime",
 		Doc:         "Who sets the timestamp of a record. Only CreateTime is supported, which means the producer.",
 		unsupported: only("CreateTime", "records keep the timestamps of their producers")},
-	{Name: "min.cleanable.dirty.ratio", Broker: "log.cleaner.min.cleanable.ratio", values: ratios, preset: "0.5", Doc: noCompaction},
-	{Name: "min.compaction.lag.ms", Broker: "log.cleaner.min.compaction.lag.ms", values: longFrom(0), preset: "0", Doc: noCompaction},
+	{Name: "min.cleanable.dirty.ratio", Broker: "log.cleaner.min.cleanable.ratio", values: ratios, preset: "0.5", tuning: dirtyPercent,
+		Doc: "The share of a partition that must be uncleaned before it is cleaned, rounded to a percentage from 1 to 100."},
+	{Name: minCompactionLag, Broker: "log.cleaner.min.compaction.lag.ms", values: longFrom(0), preset: "0", tuning: minLag,
+		Doc: "How long a compacted topic keeps a record even if it was replaced."},
 	{Name: minInsyncReplicas, Broker: "min.insync.replicas", values: intFrom(1),
 		Doc:         "How many nodes must have a record before it is acknowledged. Wiber always waits for a majority; more is not supported.",
 		unsupported: aboveMajority},
@@ -80,7 +86,8 @@ var settings = []Setting{
 	{Name: "segment.bytes", Broker: "log.segment.bytes", values: intFrom(1 << 20), preset: "1073741824", Doc: noSegments},
 	{Name: "segment.index.bytes", Broker: "log.index.size.max.bytes", values: intFrom(4), preset: "10485760", Doc: noSegments},
 	{Name: "segment.jitter.ms", Broker: "log.roll.jitter.ms", values: longFrom(0), preset: "0", Doc: noSegments},
-	{Name: "segment.ms", Broker: "log.roll.ms", values: longFrom(1), preset: "604800000", Doc: noSegments},
+	{Name: "segment.ms", Broker: "log.roll.ms", values: longFrom(1), preset: "604800000", tuning: interval,
+		Doc: "In a compacted topic, how long less than 8 MiB of uncleaned records wait. It has no effect in other topics."},
 	{Name: "unclean.leader.election.enable", Broker: "unclean.leader.election.enable", values: booleans, preset: "false",
 		Doc: "Has no effect: a node that lacks acknowledged records is never elected."},
 }
