@@ -29,7 +29,7 @@ var layers = [][]string{
 	{"raftnode", "raftnode/transport", "raftnode/transport/transporttest"},
 	{"topics", "topics/store", "topics/internal/kafkaconfig"},
 	{"topics/backend", "topics/backend/backendtest", "topics/kafka", "topics/server"},
-	{"member/internal/fault", "member/internal/embedded", "member/internal/layout", "member/internal/storage", "member/internal/group", "member/internal/catalogue", "member/internal/move", "member/internal/recovery", "member", "|", "controller/apiserver", "controller/internal/revision", "controller/internal/recorder", "controller/internal/nodeapi", "controller/internal/datadir", "controller/internal/share", "controller/internal/roster", "controller/internal/faults", "controller/internal/supervise", "controller/internal/explain", "controller/internal/statefulset", "controller"},
+	{"member/internal/fault", "member/internal/embedded", "member/internal/layout", "member/internal/storage", "member/internal/clean", "member/internal/group", "member/internal/catalogue", "member/internal/move", "member/internal/recovery", "member", "|", "controller/apiserver", "controller/internal/revision", "controller/internal/recorder", "controller/internal/nodeapi", "controller/internal/datadir", "controller/internal/share", "controller/internal/roster", "controller/internal/faults", "controller/internal/supervise", "controller/internal/explain", "controller/internal/statefulset", "controller"},
 	{"member/sim", "member/wibertest", "|", "cmd/internal/migrate", "cmd/internal/apiclient", "cmd/internal/scratch", "cmd/internal/patch", "cmd/internal/fielddoc", "cmd/internal/verify/history", "cmd/internal/verify/report", "cmd/internal/verify/kafkaload", "cmd/internal/verify", "cmd/cli", "cmd/wiberctl"},
 }
 
@@ -135,7 +135,7 @@ var starters = map[string][]string{
 }
 
 // pure lists the packages that must not start goroutines.
-var pure = []string{"cmd/internal/verify/history", "raftnode", "topics", "topics/batch", "topics/wire", "controller/plan", "manifests/v1alpha1"}
+var pure = []string{"member/internal/clean", "cmd/internal/verify/history", "raftnode", "topics", "topics/batch", "topics/wire", "controller/plan", "manifests/v1alpha1"}
 
 // topLevel lists the folders that are allowed at the root of the repository. Folders that are in
 // .gitignore or whose names begin with a dot are not listed.

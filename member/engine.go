@@ -10,6 +10,7 @@ import (
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member/internal/catalogue"
+	"github.com/wiber/wiber/member/internal/clean"
 	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/member/internal/layout"
 	"github.com/wiber/wiber/member/internal/move"
@@ -31,7 +32,7 @@ import (
 //	raft loop      Tick, Step, PeerUp, PeerDown, Linked, Appended, Applied, Release, Pump
 //	append loop    Append
 //	apply loops    Apply, one caller per group
-//	settle loop    Settle, Expire, Reclaim, Scrub
+//	settle loop    Settle, Expire, Clean, Reclaim, Scrub
 //	any goroutine  all others
 //
 // The engine calls EngineConfig.Wake when Pump may have something to do.
@@ -54,6 +55,7 @@ type Engine struct {
 	limited       *slog.Logger // a rate-limited logger, for log lines that peers and clients can trigger
 	expired       uint64       // version of the catalogue at the last Expire; owned by the settle loop
 	keeper        *storage.Keeper
+	cleaner       *clean.Cleaner
 	confirmations confirmations
 	elections     elections
 	draining      bool // owned by the raft loop
@@ -75,7 +77,7 @@ type EngineConfig struct {
 	Mono func() time.Duration
 	// Wake tells the raft loop to call Pump. It must not block.
 	Wake func()
-	// WakeSettle tells the settle loop to call Settle. It must not block, and may be nil.
+	// WakeSettle tells the settle loop to call Settle and Clean. It must not block, and may be nil.
 	WakeSettle func()
 	// Changed is called when the result of Membership, the feature level or the voters of a group may
 	// have changed. It must not block or call the engine, and may be nil.
@@ -97,6 +99,8 @@ type EngineConfig struct {
 	ScrubInterval time.Duration
 	// Memory is the cluster's spec.memory. Default: v1alpha1.DefaultMemory.
 	Memory v1alpha1.Size
+	// Cleaning has the limits of Clean. The simulation lowers them.
+	Cleaning clean.Limits
 	// ReadOnly must be set if Log is read-only. The engine then applies the committed entries, but
 	// does not take part in the cluster.
 	ReadOnly bool
@@ -145,7 +149,7 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 	}
 	e.cat = catalogue.New(e.groups, catalogue.Options{Cluster: m.Cluster, AutoCreateTopics: c.AutoCreateTopics, AutoCreatePartitions: c.AutoCreatePartitions,
 		Retention: c.Retention, Wake: c.Wake})
-	e.expired = e.cat.FeedVersion()
+	e.expired, e.cleaner = e.cat.FeedVersion(), newCleaner(e)
 	e.publisher = publisher{groups: e.groups, cat: e.cat, reference: c.Reference, mono: c.Mono}
 	get := e.groups.Get
 	host, err := raftnode.New(raftnode.Config{
@@ -193,6 +197,7 @@ func (e *Engine) makeGroups() (err error) {
 		CatalogueChangedLocked: e.followCatalogueLocked, ConfChanged: c.Changed,
 		CatalogueApplied:  func(outcomes []topics.Outcome) { e.cat.Applied(outcomes) },
 		CatalogueReplaced: func() { e.cat.Replaced() },
+		PartitionChanged:  func(s topics.Stream) { e.cleaner.Changed(s) },
 	})
 	return err
 }

@@ -262,8 +262,8 @@ func pause(ctx context.Context, clock timesvc.Clock, d time.Duration) {
 	}
 }
 
-// settleLoop writes index files and checkpoints for sealed segments, removes expired messages, frees
-// disk space, runs transfers, and looks for damaged files.
+// settleLoop writes index files and checkpoints for sealed segments, removes expired messages,
+// cleans compacted topics, frees disk space, runs transfers, and looks for damaged files.
 func (n *node) settleLoop(ctx context.Context, e *Engine) error {
 	ticker := n.clock.NewTicker(settleEvery)
 	defer ticker.Stop()
@@ -290,10 +290,11 @@ func (n *node) settleLoop(ctx context.Context, e *Engine) error {
 		case <-soon.C():
 		}
 		more, err := e.Settle()
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case more:
+		}
+		switch cleaning := e.Clean(); {
+		case more || cleaning:
 			n.wakeSettle()
 		case e.keeper.Waiting():
 			soon.Reset(storage.RetryPause)

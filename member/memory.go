@@ -8,10 +8,10 @@ import (
 )
 
 // memory holds the memory limits, in bytes, of the parts of a node. This file is the only place
-// that divides the cluster's spec.memory. The limits add up to at most half of spec.memory. The
-// other half is left for garbage that is not collected yet, and for the state (topics, message
-// ids, producers, and the positions of subscriptions). The state is limited by the number of its
-// items, not in bytes.
+// that divides the cluster's spec.memory. The limits of queues and caches add up to at most half of
+// spec.memory. The other half is left for garbage that is not collected yet, for the cleaner's
+// table, and for the state (topics, message ids, producers, and the positions of subscriptions).
+// The state is limited by the number of its items, not in bytes.
 //
 // Each part accepts a single request or entry even if it is larger than the part's limit. So,
 // however low spec.memory is, any message that a topic allows can be published and read.
@@ -25,6 +25,7 @@ type memory struct {
 	apply    int   // per group: committed entries that are not applied yet
 	tail     int64 // the cache of the log's newest entries
 	index    int64 // cached blocks of index files
+	keys     int   // the cleaner's table, which exists only during a pass
 }
 
 // sessionBytes is the memory of an idle connection with a subscription.
@@ -45,6 +46,7 @@ func divideMemory(total v1alpha1.Size, groups, nodes int) memory {
 		apply:    max(int(part)/groups, leastQueue),
 		tail:     part / 4,
 		index:    part / 8,
+		keys:     int(part),
 	}
 	m.leader = max(int(2*part)/groups, leastQueue)
 	m.window = m.leader / nodes // a leader has room for the requests of all nodes

@@ -18,6 +18,10 @@ import (
 // Expiry is not safe for concurrent use. It takes the shard's lock briefly for each partition, and
 // does not hold it while reading the log.
 type Expiry struct {
+	// Checked, if set, is called by Run for each partition that it checks, without the shard's lock.
+	// These include all partitions that have changed.
+	Checked func(Stream)
+
 	reader   *Reader
 	leader   *Leader
 	defaults Retention
@@ -75,6 +79,9 @@ func (x *Expiry) Run(now time.Duration) (pending bool, err error) {
 	for len(x.changed) > 0 && len(cuts) < maxCuts {
 		s := x.changed[0]
 		x.changed = x.changed[1:]
+		if x.Checked != nil {
+			x.Checked(s)
+		}
 		c, lerr := x.look(s, x.keep(s), now)
 		if lerr != nil {
 			err = fmt.Errorf("find expired messages: %w", lerr) // continue with the other partitions

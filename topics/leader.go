@@ -132,6 +132,8 @@ type Leader struct {
 	limits     bool              // set once o.DedupIDs was compared with the log's value in this term
 	cuts       []Cut             // expired messages that the next entry trims from their partitions
 	ages       bool              // set if messages will expire by age; elapsed time must then advance
+	asked      bool              // like ages; set by Ages, and cleared by the next entry
+	elapsed    uint64            // the shard's elapsed time once this term's entries are applied; 0 before the first
 }
 
 // inbound has the waiting requests of a forwarding session.
@@ -260,7 +262,7 @@ func (l *Leader) Tick() {
 		l.clockDue = changed > compared
 	}
 	if l.broker != nil && passed >= clockLatestUS {
-		l.clockDue = l.clockDue || l.ages || l.broker.forgets()
+		l.clockDue = l.clockDue || l.ages || l.asked || l.broker.forgets()
 	}
 	if c, ok := l.o.Machine.(*Catalogue); ok && passed >= clockSoonestUS {
 		due, ok := c.nextExpiry()
@@ -399,6 +401,9 @@ func (f *forming) command(k Kind, from ForwardingSession, sequence, lamport uint
 func (l *Leader) begin(first int) []byte {
 	passed, now := l.passed()
 	l.formed = now
+	if l.broker != nil {
+		l.elapsed, l.asked = max(l.elapsed, l.broker.elapsed)+uint64(passed), false
+	}
 	return beginEntry(make([]byte, 0, l.entrySize(first)), l.level, passed)
 }
 

@@ -106,6 +106,7 @@ func newReplica(sender *Sender, place int, founding *raftnode.ConfState) (g *Rep
 	}
 	if g.broker != nil {
 		g.expiry = topics.NewExpiry(g.reader, g.leader, g.o.Retention)
+		g.expiry.Checked = g.o.PartitionChanged
 	}
 	sender.replica = g
 	return g, nil

@@ -75,6 +75,8 @@ type Options struct {
 	CatalogueApplied func([]topics.Outcome)
 	// CatalogueReplaced is called instead when the catalogue has installed a snapshot.
 	CatalogueReplaced func()
+	// PartitionChanged is topics.Expiry.Checked for all shards. It may be nil.
+	PartitionChanged func(topics.Stream)
 }
 
 // Set has the groups of a node. Any goroutine may call its methods, unless they say otherwise. The
