@@ -67,7 +67,9 @@ Each publisher sends its batches to all partitions in turn, at most --inflight a
 
 bench creates the topic bench-RANDOM and deletes it at the end, also after Ctrl-C, unless
 --keep or --topic is set. Topics that it creates keep only the newest 1 GiB of messages in
-total, but at least 16 MiB per partition.
+total, but at least 16 MiB per partition. With --keys they are compacted instead, and each
+message has a random one of that many keys. To compare with a topic that is not compacted,
+create it first and name it with --topic.
 
 MB are millions of bytes of payload. Server CPU is the processor time of all nodes during the
 run, from their /metrics; it includes the work for other clients.`
@@ -82,6 +84,7 @@ func (a *app) benchCommand() *cobra.Command {
 		Example: `  wiberctl bench pub
   wiberctl bench pub --protocol text --publishers 64 --batch 1 --inflight 1
   wiberctl bench pub --topic load --size 1024 && wiberctl bench sub --topic load
+  wiberctl bench pub --keys 1000000 --size 1024
   wiberctl bench e2e --rate 10000 --duration 30s -o json`,
 		Annotations: map[string]string{outputsKey: "json"},
 		Args:        arguments(1, 1, "specify a benchmark: pub, sub or e2e", "one benchmark at a time"),
@@ -116,11 +119,12 @@ func (a *app) benchCommand() *cobra.Command {
 	flags.IntVar(&f.Publishers, "publishers", 1, "the `number` of concurrent publishers")
 	flags.IntVar(&f.Topics, "topics", 1, "the `number` of topics; several are named NAME.0, NAME.1 and so on")
 	flags.IntVar(&f.partitions, "partitions", 1, "the `number` of partitions of each topic that is created")
+	flags.IntVar(&f.Keys, "keys", 0, "the `number` of different keys; topics that are created are compacted (default: no keys)")
 	flags.IntVar(&f.Rate, "rate", 0, "`messages` per second, of all publishers together (default: as fast as possible)")
 	flags.DurationVar(&f.Duration, "duration", 10*time.Second, "how long to publish or read")
 	flags.StringVar(&f.Topic, "topic", "", "use the topic with this `name` and keep it; it is created if it does not exist")
 	flags.BoolVar(&f.keep, "keep", false, "do not delete the topics at the end")
-	for _, name := range []string{"size", "batch", "inflight", "publishers", "topics", "partitions", "rate", "duration"} {
+	for _, name := range []string{"size", "batch", "inflight", "publishers", "topics", "partitions", "keys", "rate", "duration"} {
 		complete(cmd, name, cobra.NoFileCompletions)
 	}
 	complete(cmd, "protocol", oneOf(bench.Kafka, bench.Text))
@@ -138,7 +142,11 @@ func (f *benchFlags) topics() (topics []*v1alpha1.Topic, err error) {
 	spec.Partitions = f.partitions
 	spec.MaxMessageBytes = max(spec.MaxMessageBytes, f.Size)
 	spec.DeletionPolicy = v1alpha1.DeletionDelete
-	spec.Retention.Bytes = int64(max(benchRetention/f.Topics/max(f.partitions, 1), benchPartitionRetention))
+	if f.Keys > 0 {
+		spec.Compaction.Policy = v1alpha1.Compact
+	} else {
+		spec.Retention.Bytes = int64(max(benchRetention/f.Topics/max(f.partitions, 1), benchPartitionRetention))
+	}
 	for _, name := range f.TopicNames() {
 		t := v1alpha1.NewTopic()
 		t.Name, t.Spec = name, spec

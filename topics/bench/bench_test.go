@@ -1,7 +1,9 @@
 package bench
 
 import (
+	"maps"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -50,6 +52,23 @@ func TestStallCountsForEveryMessage(t *testing.T) {
 	}
 }
 
+func TestEachKeyHasOnePartition(t *testing.T) {
+	k, owners := keys{count: 7, partitions: 3}, map[string]int{}
+	for i := range 3000 {
+		key := string(k.next(i % 3))
+		if owner, ok := owners[key]; ok && owner != i%3 {
+			t.Fatalf("key %s is in partitions %d and %d", key, owner, i%3)
+		}
+		owners[key] = i % 3
+	}
+	if got := strings.Join(slices.Sorted(maps.Keys(owners)), " "); got != "0 1 2 3 4 5 6" {
+		t.Errorf("the keys are %s", got)
+	}
+	if key := (&keys{count: 1, partitions: 3}).next(2); string(key) != "0" {
+		t.Errorf("the only key is %q", key)
+	}
+}
+
 func TestCheck(t *testing.T) {
 	for want, change := range map[string]func(*Options){
 		"":                        func(*Options) {},
@@ -64,6 +83,7 @@ func TestCheck(t *testing.T) {
 		"--topics":                func(o *Options) { o.Topics = 0 },
 		"--rate must":             func(o *Options) { o.Rate = -1 },
 		"--rate applies":          func(o *Options) { o.Mode, o.Rate = Sub, 1 },
+		"--keys":                  func(o *Options) { o.Keys = -1 },
 		"--duration":              func(o *Options) { o.Duration = 0 },
 	} {
 		o := Options{Mode: Pub, Protocol: Kafka, Size: 128, Batch: 100, Inflight: 1, Publishers: 1, Topics: 1, Duration: ms}

@@ -119,6 +119,7 @@ type kafkaPublisher struct {
 	*kafkaClient
 	producerID int64
 	lanes      []lane // by partition
+	keys       *keys
 	records    []batch.Record
 	batch      batch.Batch
 }
@@ -141,7 +142,7 @@ func (k *kafkaClient) publisher(_ int, acked func(span)) (sendFunc, error) {
 	if id.ErrorCode != 0 {
 		return nil, fmt.Errorf("get a producer id: Kafka error %d", id.ErrorCode)
 	}
-	p := &kafkaPublisher{kafkaClient: k, producerID: id.ProducerID, lanes: make([]lane, len(k.partitions)), records: make([]batch.Record, k.Batch)}
+	p := &kafkaPublisher{kafkaClient: k, producerID: id.ProducerID, keys: k.newKeys(), lanes: make([]lane, len(k.partitions)), records: make([]batch.Record, k.Batch)}
 	for address, partitions := range k.leaders {
 		c, err := k.dial(address)
 		if err != nil {
@@ -158,7 +159,9 @@ func (k *kafkaClient) publisher(_ int, acked func(span)) (sendFunc, error) {
 
 func (p *kafkaPublisher) send(partition int, s span, payloads []byte) (err error) {
 	records, now := p.records[:s.count], p.Clock.Now().UnixMilli()
+	p.keys.begin()
 	for i := range records {
+		records[i].Key = p.keys.next(partition)
 		records[i].Value = payloads[i*p.Size:][:p.Size]
 		records[i].Timestamp = now
 	}
@@ -287,29 +290,31 @@ func (c *receiver) addBatches(batches []byte, offset *int64, asked time.Duration
 		}
 		b := batch.Batch(batches[:size])
 		batches = batches[size:]
-		if !b.Whole() || !b.Intact() {
+		if !b.WholeWithGaps() || !b.Intact() {
 			return fmt.Errorf("the batch at offset %d is corrupt", base)
 		}
-		if base > *offset || base+int64(b.Count()) <= *offset {
-			return fmt.Errorf("expected offset %d, but got %d messages from offset %d", *offset, b.Count(), base)
+		end, hasGaps := base+int64(b.Offsets()), base > *offset || !b.Whole()
+		if end <= *offset || hasGaps && c.Keys == 0 {
+			return fmt.Errorf("expected offset %d, but got %d messages from offset %d; for a compacted topic, use --keys", *offset, b.Count(), base)
 		}
-		it, skip := batch.Iterate(b, maxResponseBytes), int(*offset-base)
-		for i := 0; it.Next(); i++ {
-			switch {
-			case i < skip:
+		it, count := batch.Iterate(b, maxResponseBytes), 0
+		for it.Next() {
+			switch r := it.Record(); {
+			case base+int64(r.OffsetDelta) < *offset:
 			case c.Mode == EndToEnd:
-				c.add(it.Record().Value)
+				c.add(r.Value)
 			default:
-				c.bytes += len(it.Record().Value)
+				c.bytes += len(r.Value)
+				count++
 			}
 		}
 		if it.Err() != nil {
 			return it.Err()
 		}
 		if c.Mode == Sub {
-			c.spans = append(c.spans, span{count: b.Count() - skip, first: asked})
+			c.spans = append(c.spans, span{count: count, first: asked})
 		}
-		*offset = base + int64(b.Count())
+		*offset = end
 	}
 	return nil
 }

@@ -30,6 +30,7 @@ const (
 	maxBatchBytes = 16 << 20
 	maxCount      = 100_000 // the highest value of Options.Batch, Inflight, Publishers and Topics
 	maxRate       = 1_000_000_000
+	maxKeys       = 1_000_000_000
 )
 
 // Options describe a run. The fields have no defaults. They correspond to the flags of "wiberctl
@@ -45,6 +46,7 @@ type Options struct {
 	Topics     int    // number of topics; they must exist
 	Rate       int    // messages per second of all publishers together; 0: no limit
 	Duration   time.Duration
+	Keys       int // number of different keys; 0: messages have no key
 }
 
 // Env connects a run to a cluster and to its user.
@@ -88,6 +90,10 @@ func (o *Options) Check() error {
 		return fmt.Errorf("--rate must be between 0 and %d", maxRate)
 	case o.Rate > 0 && o.Mode == Sub:
 		return errors.New("--rate applies only to pub and e2e: sub reads as fast as it can")
+	case o.Keys < 0 || o.Keys > maxKeys:
+		return fmt.Errorf("--keys must be between 0 and %d", maxKeys)
+	case o.Keys > 0 && o.Mode == EndToEnd:
+		return errors.New("--keys applies only to pub and sub: e2e waits for every message, and compaction removes some")
 	case o.Duration <= 0:
 		return errors.New("--duration must be more than 0")
 	}

@@ -77,7 +77,9 @@ func (t *textClient) publisher(i int, acked func(span)) (sendFunc, error) {
 			t.fail(fmt.Errorf("publish: %w", r.Err))
 		}
 	}
+	keys := t.newKeys()
 	return func(partition int, s span, payloads []byte) error {
+		keys.begin()
 		done := check
 		for i := range s.count {
 			// Outcomes arrive in order, so the outcome of the last message completes the batch.
@@ -88,7 +90,7 @@ func (t *textClient) publisher(i int, acked func(span)) (sendFunc, error) {
 					}
 				}
 			}
-			m := client.Message{Topic: t.names[partition], Value: payloads[i*t.Size:][:t.Size]}
+			m := client.Message{Topic: t.names[partition], Key: keys.next(partition), Value: payloads[i*t.Size:][:t.Size]}
 			if err := producer.Send(t.ctx, m, done); err != nil {
 				return fmt.Errorf("publish: %w", err)
 			}
