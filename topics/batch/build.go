@@ -17,6 +17,15 @@ func AppendRecord(dst []byte, r *Record) []byte {
 // Build appends an uncompressed batch of all records to dst. If there are none, or the batch
 // would exceed 2 GiB, it returns dst unchanged and an error.
 func Build(dst []byte, records []Record) ([]byte, error) {
+	return build(dst, records, func(i int) int { return i })
+}
+
+// BuildWithGaps is like Build, but gives each record its OffsetDelta. These must ascend.
+func BuildWithGaps(dst []byte, records []Record) ([]byte, error) {
+	return build(dst, records, func(i int) int { return int(records[i].OffsetDelta) })
+}
+
+func build(dst []byte, records []Record, delta func(i int) int) ([]byte, error) {
 	if len(records) == 0 {
 		return dst, fmt.Errorf("%w: a batch has at least one record", ErrUnsupported)
 	}
@@ -26,12 +35,17 @@ func Build(dst []byte, records []Record) ([]byte, error) {
 	for i := range records {
 		r := &records[i]
 		last = max(last, r.Timestamp)
-		dst = appendRecord(dst, r, r.Timestamp-base, i)
+		dst = appendRecord(dst, r, r.Timestamp-base, delta(i))
 		if len(dst)-start > math.MaxInt32 {
 			return dst[:start], fmt.Errorf("%w: over %d bytes", ErrTooLarge, math.MaxInt32)
 		}
 	}
-	finish(dst[start:], len(records), base, last)
+	b := Batch(dst[start:])
+	finish(b, len(records), base, last)
+	if lastDelta := delta(len(records) - 1); lastDelta != b.lastOffsetDelta() {
+		binary.BigEndian.PutUint32(b[atLastDelta:], uint32(lastDelta))
+		binary.BigEndian.PutUint32(b[atCRC:], b.sum())
+	}
 	return dst, nil
 }
 
