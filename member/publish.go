@@ -12,6 +12,7 @@ import (
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
+	"github.com/wiber/wiber/topics/batch"
 	"github.com/wiber/wiber/topics/wire"
 )
 
@@ -65,7 +66,7 @@ func (pub *publisher) publish(p *backend.Publish) {
 func (pub *publisher) submitPublish(p *backend.Publish) {
 	stream := topics.Stream{UID: p.UID, Partition: p.Partition}
 	cmd := topics.Publish{UID: p.UID, Partition: p.Partition, Partitions: p.Partitions, Restored: p.Restored,
-		ClientTime: p.ClientTime, Follows: p.Follows, Recreated: p.Recreated, Batch: p.Batch}
+		ClientTime: p.ClientTime, Follows: p.Follows, Recreated: p.Recreated, Span: restoredSpan(p), Batch: p.Batch}
 	if p.ID != "" {
 		cmd.HasID, cmd.ID = true, topics.HashID(stream, p.ID)
 	}
@@ -76,7 +77,7 @@ func (pub *publisher) submitPublish(p *backend.Publish) {
 		cmd.Seq = p.Seq
 	}
 	request := topics.NewPublish(cmd, p.Lamport, pub.cat.Version())
-	if len(p.Batch) == 0 {
+	if len(p.Batch) == 0 && cmd.Span == nil {
 		request = topics.NewSkip(cmd, pub.cat.Version())
 	} else {
 		// The request's body ends with a copy of the batch. Let p.Batch point to that copy, so that
@@ -90,6 +91,22 @@ func (pub *publisher) submitPublish(p *backend.Publish) {
 		}
 		p.Done.Complete(receipt(r), err)
 	})
+}
+
+// restoredSpan returns the offsets that a restored batch and the gap before it cover, or nil if there
+// are no gaps among them.
+func restoredSpan(p *backend.Publish) *topics.Span {
+	if p.Restored == nil {
+		return nil
+	}
+	offsets, thinned := 0, false
+	if b := batch.Batch(p.Batch); len(b) > 0 {
+		offsets, thinned = b.Offsets(), b.Count() < b.Offsets()
+	}
+	if p.Gap == 0 && !thinned {
+		return nil
+	}
+	return &topics.Span{From: p.Restored.Offset - p.Gap, Count: uint32(p.Gap) + uint32(offsets)}
 }
 
 // publishError is like group.ResultError, but for a publish. It also checks that a duplicate has the same

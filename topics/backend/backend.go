@@ -256,6 +256,9 @@ type Publish struct {
 	// message. If Restored.TS is 0, there is no Batch: the publish only advances the partition to
 	// Restored.Offset (see topics.NewSkip).
 	Restored *wire.Restored
+	// Gap is the number of offsets directly before Restored.Offset that compaction has removed, at most
+	// wire.MaxGap. Without a Batch, only the gap is restored. A restored Batch may have gaps too.
+	Gap uint64
 
 	Timeout time.Duration
 	Done    Completer

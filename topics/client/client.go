@@ -220,6 +220,9 @@ type Message struct {
 	// case, if Restored.TS is 0, no message is stored, and the request advances the partition to
 	// Restored's offset and drops the messages below that offset.
 	Restored *wire.Restored
+	// Gap is the number of offsets directly before Restored's that compaction has removed, at most
+	// wire.MaxGap. If Batch is set and Value is empty, only the gap is restored.
+	Gap uint64
 	// Batch is set if Value is a Kafka record batch, whose messages are restored together from
 	// Restored's offset on. The Message then has no key, ID, headers or RecordFields.
 	Batch bool

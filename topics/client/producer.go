@@ -170,7 +170,7 @@ func (p *Producer) send(ctx context.Context, m *Message, alone bool, done func(R
 		return &PublishError{Class: wire.NotWritten, Err: err}
 	}
 	q := wire.Request{Verb: wire.Pubn, Topic: topic, Key: m.Key, ID: m.ID, Headers: m.Headers, Payload: m.Value,
-		RecordFields: m.RecordFields, Timeout: m.Timeout, Restored: m.Restored, Batches: m.Batch}
+		RecordFields: m.RecordFields, Timeout: m.Timeout, Restored: m.Restored, Gap: m.Gap, Batches: m.Batch}
 	if m.Restored != nil && m.Restored.TS == 0 {
 		// This drops earlier messages, after which the shard would not recognise their retries. If one of
 		// them fails, take does too.

@@ -49,10 +49,12 @@ type needs struct {
 	uid        uint64 // the uid that the topic must have; 0 if any uid will do
 	partitions uint32 // the topic must have at least this many partitions
 	bytes      int    // size of the message, as maxMessageBytes counts it
+	keyless    bool   // the message is new and has no key
 }
 
 func (n needs) metBy(t *topics.Topic) bool {
-	return (n.uid == 0 || n.uid == t.UID) && n.partitions <= t.Partitions && n.bytes <= int(t.Spec.MaxMessageBytes)
+	return (n.uid == 0 || n.uid == t.UID) && n.partitions <= t.Partitions && n.bytes <= int(t.Spec.MaxMessageBytes) &&
+		!(n.keyless && t.Spec.Compacted())
 }
 
 const maxTries = 3 // limits the retries of a request whose topic keeps being deleted or changed
@@ -64,7 +66,7 @@ func (s *session) publish(ctx context.Context, q *wire.Request) error {
 		return s.answer(ctx, &reply{tag: q.Tag, err: wire.Errorf(wire.Range, "lam=%d is above %d", q.Lamport, timesvc.MaxLamport)})
 	}
 	if q.Batches {
-		if err := checkRestoredBatch(q.Payload); err != nil {
+		if err := checkRestoredBatch(q.Payload, q.Gap); err != nil {
 			return s.answer(ctx, &reply{tag: q.Tag, err: err})
 		}
 	}
@@ -72,7 +74,7 @@ func (s *session) publish(ctx context.Context, q *wire.Request) error {
 		reply: reply{tag: q.Tag}, s: s, target: newTarget(q), withUID: len(q.UIDs) > 0, noack: q.NoAck, noEpoch: q.NoEpoch,
 		Publish: backend.Publish{
 			Topic: q.Topic.Name, Session: s.id, ID: string(q.ID), Producer: q.Producer, Seq: q.Seq, Epoch: q.Epoch, Lamport: q.Lamport, Restored: q.Restored,
-			ClientTime: q.HasCreated || q.Batches,
+			Gap: q.Gap, ClientTime: q.HasCreated || q.Batches,
 		},
 	}
 	p.pub, p.Done = p, p
@@ -118,6 +120,7 @@ func (s *session) publish(ctx context.Context, q *wire.Request) error {
 
 func newTarget(q *wire.Request) target {
 	t := target{to: q.Topic, chosen: q.Partitions, needs: needs{partitions: max(q.Partitions, uint32(q.Topic.Partition+1)), bytes: q.MessageBytes()}}
+	t.needs.keyless = q.Key == nil && q.Restored == nil && (q.Verb == wire.Pub || q.Verb == wire.Pubn)
 	if len(q.UIDs) > 0 {
 		t.needs.uid = q.UIDs[0]
 	}
@@ -150,6 +153,8 @@ func (p *target) find(ctx context.Context, b backend.Topics) (*topics.Topic, err
 		return t, err
 	case p.needs.bytes > int(t.Spec.MaxMessageBytes):
 		return nil, wire.Errorf(wire.TooLarge, "a message of %s has at most %d bytes (payload, key and headers), but this one has %d", t.Name, t.Spec.MaxMessageBytes, p.needs.bytes)
+	case p.needs.keyless && t.Spec.Compacted():
+		return nil, wire.Errorf(wire.Syntax, "topic %s is compacted, so every message needs a key", t.Name)
 	case p.chosen != 0:
 		return nil, wire.PartitionsError(t.Name, t.Partitions)
 	}

@@ -30,9 +30,12 @@ func (r *reader) stored() (*wire.Message, error) {
 }
 
 // checkRestoredBatch returns an error unless the payload of a PUBN is a batch that can be restored.
-// Producer ids are valid only in the cluster that has assigned them.
-func checkRestoredBatch(payload []byte) *wire.Error {
-	if err := batch.Check(payload); err != nil {
+// Producer ids are valid only in the cluster that has assigned them. A gap needs no batch.
+func checkRestoredBatch(payload []byte, gap uint64) *wire.Error {
+	if len(payload) == 0 && gap > 0 {
+		return nil
+	}
+	if err := batch.CheckWithGaps(payload); err != nil {
 		return wire.Errorf(wire.Syntax, "the payload is not a valid record batch: %v", err)
 	}
 	if _, ok := batch.Batch(payload).Producer(); ok {

@@ -8,10 +8,11 @@ var usage = [...]struct {
 	{Ping, []string{"PING [text]: returns PONG [text]"}},
 	{Pub, []string{"PUB <topic> <the rest of the line>: publishes the rest of the line"}},
 	{Pubn, []string{
-		"PUBN <topic> <nbytes> [key=...] [id=...] [p=<producer> seq=<n> [epoch=<n>]] [lam=<n>] [anyheaders] [hdr.<name>=...] [created=<ms>] [null=1] [timeout=10s] [noack] [tag=...] [uid=...] [partitions=<n>] [restore=<offset>,<ts>,<eps>,<lam> [batch]]",
+		"PUBN <topic> <nbytes> [key=...] [id=...] [p=<producer> seq=<n> [epoch=<n>]] [lam=<n>] [anyheaders] [hdr.<name>=...] [created=<ms>] [null=1] [timeout=10s] [noack] [tag=...] [uid=...] [partitions=<n>] [restore=<offset>,<ts>,<eps>,<lam> [gap=<n>] [batch]]",
 		"  the next nbytes bytes are the payload, followed by LF",
 		"  uid=<n> publishes only to the topic with that uid (0: any), and +ACK has uid=; partitions=<n> is the number of partitions from which you chose one by key or id",
 		"  restore= stores a message of a backup with its old offset and stamp, in a topic that is being restored; with batch, the payload is a Kafka record batch",
+		"  gap= is the number of offsets before it that compaction has removed; with batch and an empty payload, only the gap is restored",
 	}},
 	{Producer, []string{
 		"PRODUCER <topic>[/<partition>] <name> [uid=<n>] [timeout=10s]: begins an epoch of a producer, and returns it with the next seq",

@@ -44,7 +44,7 @@ func ParseMessage(text []byte) (*Message, *Error) {
 		switch name {
 		case "offset":
 			wasRead = true
-		case "topic", "partition", "ts", "eps", "lamport", "late", "batch":
+		case "topic", "partition", "ts", "eps", "lamport", "late", "batch", "gap":
 			filled = name
 		case "created":
 			ms, err := strconv.ParseInt(string(raw), 10, 64)

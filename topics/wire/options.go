@@ -37,6 +37,7 @@ var options = [...]option{
 	{"uid", 1<<Pubn | 1<<Producer | 1<<Sub, (*parser).uids},
 	{"partitions", 1 << Pubn, (*parser).partitions},
 	{"restore", 1 << Pubn, (*parser).restored},
+	{"gap", 1 << Pubn, func(p *parser, name, v []byte) { p.q.Gap = p.count(name, v) }},
 	{"batch", 1 << Pubn, func(p *parser, _, _ []byte) { p.q.Batches = true }},
 	{"created", 1 << Pubn, (*parser).created},
 	{"null", 1 << Pubn, (*parser).null},
@@ -99,6 +100,18 @@ func (p *parser) options() {
 		}
 	}
 	p.batches()
+	p.gap()
+}
+
+// gap checks that gap= describes offsets before a restored message.
+func (p *parser) gap() {
+	switch q := p.q; {
+	case q.Gap == 0:
+	case q.Restored == nil || q.Restored.TS == 0 || q.Producer != "":
+		p.fail(Syntax, "gap= needs restore= with a stamp, and excludes p=")
+	case q.Gap > min(q.Restored.Offset, MaxGap):
+		p.fail(Syntax, "gap= is at most the offset of restore=, and at most %d", MaxGap)
+	}
 }
 
 // batches refuses options that apply to single messages, if the request is about record batches.

@@ -389,6 +389,8 @@ func (f *fields) topicLine(p *Reply) {
 			t.UID = f.uint(v)
 		case "bytes":
 			t.Bytes = f.uint(v)
+		case "gaps":
+			t.Gaps = string(v) == "1"
 		}
 	}
 }

@@ -99,9 +99,13 @@ type Message struct {
 	// Size is the original size of the payload if maxvalue= has truncated Value, otherwise 0.
 	Size int
 	// Records is 0 for a single message. Otherwise Value is a record batch, and the Message stands for
-	// the batch's last Records records, which begin at Offset. HasCreated then tells whether the
-	// publisher chose their timestamps. Records is not in the JSON form.
+	// the batch's last Records offsets, which begin at Offset. Each has a record, unless compaction has
+	// removed it. HasCreated then tells whether the publisher chose their timestamps. Records is not in
+	// the JSON form.
 	Records int
+	// Gap is the number of offsets directly before Offset that compaction has removed. Only package
+	// backup sets it. It is not in the JSON form.
+	Gap uint64
 }
 
 // End returns the offset that follows the message, or the batch that it contains.
@@ -152,6 +156,8 @@ type TopicLine struct {
 	UID uint64
 	// Bytes is the space that the partition's messages take in the log of one node.
 	Bytes uint64
+	// Gaps is set if compaction may have removed messages between First and Next.
+	Gaps bool
 }
 
 // Epoch is the reply to PRODUCER, for one partition.
@@ -309,6 +315,7 @@ func AppendTopicLine(dst []byte, t *TopicLine) []byte {
 	dst = appendNumber(dst, " shard=", t.Shard)
 	dst = appendOption(dst, " uid=", t.UID)
 	dst = appendOption(dst, " bytes=", t.Bytes)
+	dst = appendFlag(dst, " gaps=1", t.Gaps)
 	return append(dst, '\n')
 }
 

@@ -265,7 +265,7 @@ func TestRoundTrip(t *testing.T) {
 			h := Hello{"n 1", "demo", rng.Uint64(), -1, 1 << 20, rng.IntN(2) == 0, false}
 			h.Open = h.Auth && rng.IntN(2) == 0
 			e := End{"orders", partition, partitioned, rng.Uint64(), []Position{OffsetPosition(rng.Uint64()), {Kind: AtCursor, Cursor: randomCursor(rng).String()}}[rng.IntN(2)], rng.Uint64()}
-			l := TopicLine{"orders", partition, partition + 1, 3, "", 1, rng.Uint64(), rng.Uint64(), rng.Uint64()}
+			l := TopicLine{"orders", partition, partition + 1, 3, "", 1, rng.Uint64(), rng.Uint64(), rng.Uint64(), true}
 			n := NodeLine{"n1", []Field{{"a", "b c"}, {"d", "="}}}
 			k := ClockLine{"n 2", true, rng.Int64() - 1<<62, rng.Int64N(1000) - 1, true, float64(rng.IntN(20001)-10000) / 10, "hold over", rng.Uint64(), rng.IntN(2) == 0}
 			f := Error{Code: Busy, Text: "sub=s1 next=4 behind=2", Tag: string(randomBytes(rng, 10))}

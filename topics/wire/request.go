@@ -70,6 +70,9 @@ func ParseConsistency(s string) (Consistency, *Error) {
 	return 0, Errorf(Syntax, "%s is not linearizable, session or local", quote(s))
 }
 
+// MaxGap is the highest value of gap=. A longer gap needs several requests.
+const MaxGap = 1 << 30
+
 // Header is a header of a message.
 type Header = batch.Header
 
@@ -108,6 +111,9 @@ type Request struct {
 	// Restored is the offset and stamp of a message from a backup, or nil for a new message. If its
 	// TS is 0, the request has no message and only advances the partition to the offset.
 	Restored *Restored // PUBN restore=
+	// Gap is the number of offsets directly before Restored.Offset that compaction has removed. If
+	// Batches is set and the payload is empty, the request restores only the gap.
+	Gap uint64 // PUBN gap=
 	// Batches is set if the payloads of the request or its replies are record batches (package
 	// batch) instead of single messages.
 	Batches bool // PUBN batch, HISTORY batches
@@ -232,6 +238,7 @@ func appendPubn(dst []byte, q *Request) []byte {
 			dst = appendNumber(dst, ",", r.Lamport)
 		}
 	}
+	dst = appendOption(dst, " gap=", q.Gap)
 	dst = appendFlag(dst, " batch", q.Batches)
 	dst = q.appendCreated(dst, " created=")
 	dst = appendFlag(dst, " anyheaders", q.AnyHeaders && q.Restored == nil)
