@@ -68,8 +68,8 @@ type partition struct {
 	batches   []topics.StoredBatch
 	next      uint64
 	first     uint64
-	passes    uint32 // calls of Compact and Skip
-	lostEnd   uint64 // the offsets below it cannot be read; see Lose
+	cleaning  topics.Cleaning // only the fields about passes and gaps
+	lostEnd   uint64          // the offsets below it cannot be read; see Lose
 	ids       map[string]wire.Receipt
 	producers map[string]producer
 }

@@ -26,15 +26,35 @@ func (f *Fake) Compact(topic string, partition uint32, keep func(offset uint64) 
 		}
 	}
 	p.batches = copies
-	p.passes++
+	c := &p.cleaning
+	c.Pass, c.Goal, c.Cursor, c.Cleaned, c.GapsBelow = c.Pass+1, p.next, p.next, c.Goal, p.next
 }
 
 // Skip adds a gap of n offsets to the end of a partition, as a restore does.
 func (f *Fake) Skip(topic string, partition uint32, n uint64) {
 	f.mu.Lock()
 	s := f.topics[topic].Stream(partition)
-	f.parts[s].next += n
-	f.parts[s].passes++
+	p := f.parts[s]
+	p.next += n
+	p.cleaning.GapsBelow = p.next
 	f.mu.Unlock()
 	f.wakeStream(s)
+}
+
+// Cleaning returns the state of a partition's key compaction. Each call of Compact is a whole pass.
+func (f *Fake) Cleaning(s topics.Stream) topics.Cleaning {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	p := f.parts[s]
+	if p == nil {
+		return topics.Cleaning{}
+	}
+	c := p.cleaning
+	c.Extent = p.extent()
+	for _, b := range p.batches {
+		if b.Base < c.Goal {
+			c.CopyBytes += uint64(len(b.Batch))
+		}
+	}
+	return c
 }

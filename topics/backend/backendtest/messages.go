@@ -165,6 +165,10 @@ func (f *Fake) Extent(s topics.Stream) (topics.Extent, error) {
 	if p == nil {
 		return topics.Extent{}, backend.ErrTopicGone
 	}
+	return p.extent(), nil
+}
+
+func (p *partition) extent() topics.Extent {
 	e := topics.Extent{First: p.first, Next: p.next}
 	for i := range p.batches {
 		e.Bytes += uint64(len(p.batches[i].Batch))
@@ -172,7 +176,7 @@ func (f *Fake) Extent(s topics.Stream) (topics.Extent, error) {
 	if len(p.batches) > 0 {
 		e.Oldest = p.batches[0].TS
 	}
-	return e, nil
+	return e
 }
 
 // Seek implements backend.Reader.
