@@ -52,7 +52,8 @@ type source struct {
 	stream   topics.Stream
 	offset   int64
 	maxBytes int
-	ready    int // estimated size of the messages from offset onwards, at most maxBytes
+	epoch    int32 // the leader epoch
+	ready    int   // estimated size of the messages from offset onwards, at most maxBytes
 	// measured is the real size of the batches from offset up to measuredTo; see fetch.measure.
 	measured   int
 	measuredTo uint64
@@ -264,7 +265,7 @@ var (
 )
 
 func (f *fetch) pollSource(ctx context.Context, s *source) error {
-	x, _, err := f.extent(s.stream)
+	x, epoch, err := f.extent(s.stream)
 	if err == nil && s.offset > int64(x.Next) {
 		// After an "offset out of range" error, a client jumps to another offset, so the server
 		// must be sure before it returns that error. This node may have been replaced as the leader
@@ -273,19 +274,18 @@ func (f *fetch) pollSource(ctx context.Context, s *source) error {
 		if !f.confirm(ctx, f.raftGroup(s.stream)) || !f.confirm(ctx, backend.Catalogue) {
 			return nil
 		}
-		x, _, err = f.extent(s.stream)
+		x, epoch, err = f.extent(s.stream)
 	}
 	if err != nil {
 		return err
 	}
-	s.out.LogStartOffset = int64(x.First)
+	s.epoch, s.out.LogStartOffset = epoch, int64(x.First)
 	s.setEnd(x.Next)
 	if s.offset < int64(x.First) || s.offset > int64(x.Next) {
 		return errOutOfRange
 	}
-	if left := x.Next - uint64(s.offset); left > 0 {
-		share := float64(left) / float64(x.Next-x.First)
-		s.ready = min(max(int(share*float64(x.Bytes)), 1), s.maxBytes)
+	if offset := uint64(s.offset); offset < x.Next {
+		s.ready = min(max(f.bytesFrom(s.stream, x, offset), 1), s.maxBytes)
 	}
 	return nil
 }
@@ -335,7 +335,7 @@ func (f *fetch) read() (bytes int) {
 		var batches []topics.StoredBatch
 		var err error
 		if room > 0 {
-			batches, err = f.backend.ReadAtMost(s.stream, uint64(s.offset), min(room, s.maxBytes))
+			batches, err = f.readSource(s, min(room, s.maxBytes))
 		}
 		switch {
 		case err != nil:
@@ -343,14 +343,30 @@ func (f *fetch) read() (bytes int) {
 		case room <= 0 || bytes > 0 && len(batches) > 0 && len(batches[0].Batch) > room:
 			f.fetchTurn = turn
 			return bytes
-		case len(batches) == 0:
-		case batches[0].Base > uint64(s.offset): // the messages have just expired
-			f.fail(s.out, errOutOfRange)
 		default:
 			bytes += f.add(s, batches)
 		}
 	}
 	return bytes
+}
+
+// readSource returns at least one batch of a source that is ready.
+func (f *fetch) readSource(s *source, maxBytes int) ([]topics.StoredBatch, error) {
+	offset := uint64(s.offset)
+	batches, err := f.backend.ReadAtMost(s.stream, offset, maxBytes)
+	if err != nil || len(batches) > 0 && batches[0].Base <= offset {
+		return batches, err
+	}
+	switch first, _, err := f.backend.Bounds(s.stream); {
+	case err != nil:
+		return nil, err
+	case first > offset: // it is not a gap: the messages have just expired
+		s.out.LogStartOffset = int64(first)
+		return nil, errOutOfRange
+	case len(batches) == 0:
+		return []topics.StoredBatch{commitMarker(uint64(s.out.HighWatermark)-1, s.epoch)}, nil
+	}
+	return batches, nil
 }
 
 // add copies batches into the response, and returns their size.
@@ -360,14 +376,17 @@ func (f *fetch) add(s *source, batches []topics.StoredBatch) (bytes int) {
 	}
 	buf := newBuffer(bytes)
 	f.buffers = append(f.buffers, buf)
+	messages := 0
 	for i := range batches {
 		b, at := &batches[i], len(buf.bytes)
 		buf.bytes = append(buf.bytes, b.Batch...)
 		batch.Batch(buf.bytes[at:]).Place(b.Base, int32(b.Term))
+		if b.TS != 0 { // a commit marker has no stamp
+			messages += min(batch.Batch(b.Batch).Count(), int(b.Next()-uint64(s.offset)))
+		}
 	}
-	next := batches[len(batches)-1].Next()
 	s.out.RecordBatches = buf.bytes
-	s.setEnd(next)
-	f.o.Shared.CountSent(int(next - uint64(s.offset)))
+	s.setEnd(batches[len(batches)-1].Next())
+	f.o.Shared.CountSent(messages)
 	return bytes
 }

@@ -34,7 +34,7 @@ func (s *Server) findTime(ctx context.Context, p ledPartition, ms int64) (timedO
 }
 
 // findHighestTime returns the first record that has the highest timestamp, or noRecord if no record
-// has a timestamp. The last record's timestamp is a lower bound that usually rules out most of the log.
+// has a timestamp. The timestamp at the last offset is a lower bound that usually rules out most of the log.
 func (s *Server) findHighestTime(ctx context.Context, p ledPartition) (timedOffset, error) {
 	found := noRecord
 	keepHighest := func(r timedOffset) bool {
