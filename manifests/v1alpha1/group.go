@@ -77,7 +77,8 @@ type GroupPartition struct {
 	Expired uint64 `json:"expired,omitempty"`
 	// PastEnd is set if Committed is greater than Next. The lag is unknown then.
 	PastEnd bool `json:"pastEnd,omitempty"`
-	// Lag is the number of unread messages that the partition still has, or nil if it is unknown.
+	// Lag is the number of unread messages that the partition still has, or nil if it is unknown. Unless
+	// it is 0, it includes the unread messages that compaction has removed.
 	Lag *uint64 `json:"lag,omitempty"`
 	// LagSeconds is the age of the oldest unread message, or nil if that age is unknown.
 	LagSeconds *float64 `json:"lagSeconds,omitempty"`

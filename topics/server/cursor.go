@@ -172,7 +172,10 @@ func (p *progress) sent(m *wire.Message, reverse bool) {
 // would be the wrong message, the cursor has an explicit offset. The cursor stays valid when
 // messages are added, because its timestamps are at most those in p.last, and all new messages get
 // greater timestamps.
-func (p *progress) cursor(b backend.Reader, uid uint64) (wire.Position, error) {
+//
+// A partition has no messages between p.next and its element of gapEnds, so any offset from the one
+// to the other is the same position.
+func (p *progress) cursor(b backend.Reader, uid uint64, gapEnds []uint64) (wire.Position, error) {
 	c := wire.Cursor{UID: uid, Partitions: uint32(len(p.next))}
 	stamps := make(map[uint64]uint64)
 	for _, group := range groupsOf(b, uid, c.Partitions) {
@@ -185,7 +188,7 @@ func (p *progress) cursor(b backend.Reader, uid uint64) (wire.Position, error) {
 		if err != nil {
 			return wire.Position{}, err
 		}
-		if offset != next {
+		if offset < min(next, gapEnds[i]) || offset > max(next, gapEnds[i]) {
 			c.Offsets = append(c.Offsets, wire.PartitionOffset{Partition: s.Partition, Offset: next})
 		}
 	}

@@ -234,7 +234,7 @@ func (s *Server) partitionsToReset(topic string, committed []topics.Committed) (
 	return selected, nil
 }
 
-// offsetAt returns the offset of a position in partition p. lag is the number of messages from that
+// offsetAt returns the offset of a position in partition p. lag is the number of offsets from that
 // offset to the end of the partition.
 func (s *Server) offsetAt(p namedStream, at wire.Position, now uint64) (offset, lag uint64, err error) {
 	first, next, err := s.backend.Bounds(p.Stream)

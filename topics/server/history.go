@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"slices"
 
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
@@ -21,6 +22,7 @@ type history struct {
 	until    mark
 	messages *merge
 	progress progress
+	far      []uint64 // for each partition, the end of its range in the direction of reading
 	end      wire.End
 	left     uint64 // how many more messages may be sent
 	bytes    uint64 // total size of the messages sent
@@ -93,6 +95,7 @@ func (h *history) plan(ctx context.Context) error {
 	// this.
 	h.progress.last = lastStamps(h.s.srv.backend, t)
 	lo, hi := make([]uint64, t.Partitions), make([]uint64, t.Partitions)
+	gaps := false // the newest messages cannot be found by subtracting offsets
 	for p := range t.Partitions {
 		if !h.q.Topic.Matches(t.Name, int(p)) {
 			continue
@@ -101,7 +104,11 @@ func (h *history) plan(ctx context.Context) error {
 		if lo[p], hi[p], err = h.span(p); err != nil {
 			return err
 		}
-		if last > 0 && !reverse {
+		switch {
+		case last == 0 || reverse:
+		case h.s.srv.cleaning(t.Stream(p)).HasGaps():
+			gaps = true
+		default:
 			lo[p] = max(lo[p], hi[p]-min(hi[p], last))
 		}
 		if ctx.Err() != nil {
@@ -111,7 +118,7 @@ func (h *history) plan(ctx context.Context) error {
 	if err := h.reserve(lo, hi); err != nil {
 		return err
 	}
-	if last > 0 && !reverse && h.merged() {
+	if gaps || last > 0 && !reverse && h.merged() {
 		if err := h.newest(ctx, lo, hi); err != nil {
 			return err
 		}
@@ -120,8 +127,10 @@ func (h *history) plan(ctx context.Context) error {
 	now, _ := h.s.srv.backend.Now()
 	if reverse {
 		h.progress.begin(h.until, hi, wire.Latest, now)
+		h.far = lo
 	} else {
 		h.progress.begin(h.from, lo, wire.Earliest, now)
+		h.far = hi
 	}
 	h.left = cmp.Or(h.q.Limit, math.MaxUint64)
 	if last > 0 {
@@ -161,7 +170,7 @@ func (h *history) merge(lo, hi []uint64, down bool) *merge {
 	for p := range lo {
 		if lo[p] < hi[p] {
 			r := newReader(h.s, h.topic, uint32(p), lo[p], hi[p], down, chunk)
-			r.whole, r.cut = true, h.q.MaxValue
+			r.cut = h.q.MaxValue
 			r.asStored = h.q.Batches
 			r.exact = h.from.Kind == wire.AtOffset
 			m.fresh = append(m.fresh, r)
@@ -278,12 +287,48 @@ func (h *history) isFull(m *wire.Message) bool {
 }
 
 func (h *history) finish(dst []byte) []byte {
-	h.end.Next = wire.OffsetPosition(h.progress.next[h.end.Partition])
+	var err error
 	if h.merged() {
-		var err error
-		if h.end.Next, err = h.progress.cursor(h.s.srv.backend, h.topic.UID); err != nil {
-			return wire.AppendError(dst, h.s.srv.problem(err, wire.NoQuorum))
-		}
+		h.end.Next, err = h.progress.cursor(h.s.srv.backend, h.topic.UID, h.gapEnds())
+	} else {
+		h.end.Next = wire.OffsetPosition(h.nextOffset())
+	}
+	if err != nil {
+		return wire.AppendError(dst, h.s.srv.problem(err, wire.NoQuorum))
 	}
 	return wire.AppendEnd(dst, &h.end)
+}
+
+// nextOffset returns where the read of a single partition continues. If only a gap is left of the
+// range, that is the end of the range, so that a client that reads page by page arrives there.
+func (h *history) nextOffset() uint64 {
+	p := h.end.Partition
+	next, end := h.progress.next[p], h.gapEnds()[p]
+	if next == end {
+		return next
+	}
+	if first, _, err := h.s.srv.backend.Bounds(h.topic.Stream(uint32(p))); err != nil || first > min(next, end) {
+		return next // the messages may have expired instead
+	}
+	return end
+}
+
+// gapEnds returns for each partition how far the read has looked beyond progress.next without
+// finding a message.
+func (h *history) gapEnds() []uint64 {
+	ends := slices.Clone(h.far)
+	for _, r := range h.messages.readers {
+		switch p := r.msg.Partition; {
+		case r.unreadableEnd != 0:
+			ends[p] = h.progress.next[p]
+		case r.down:
+			ends[p] = r.msg.Offset + 1
+		default:
+			ends[p] = r.msg.Offset
+		}
+	}
+	for _, r := range h.messages.fresh {
+		ends[r.msg.Partition] = h.progress.next[r.msg.Partition]
+	}
+	return ends
 }

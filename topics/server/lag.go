@@ -182,21 +182,29 @@ func (m *lagMeter) measure(s namedStream, p *v1alpha1.GroupPartition, caughtUp m
 	p.Lag = new(x.Next - unread)
 	if unread == x.Next {
 		p.LagSeconds = new(0.0)
-	} else if ts, ok := m.stamp(messageKey{s.Stream, unread}); ok {
+		return
+	}
+	c := m.cleaning(s.Stream)
+	switch ts, ok := m.stamp(messageKey{s.Stream, unread, uint64(c.Pass), c.Cursor}); {
+	case ok && ts == 0: // only a gap is left
+		p.Lag, p.LagSeconds = new(uint64(0)), new(0.0)
+	case ok:
 		millis := (m.now - min(ts, m.now)) / 1000
 		p.LagSeconds = new(float64(millis) / 1000)
 	}
 }
 
-// stamp returns the timestamp of a message. ok is false if the message cannot be read, or if the
-// request has used up maxLagReadBytes.
+// stamp returns the timestamp of the first message at or after an offset, or 0 if there is none. ok is
+// false if the message cannot be read, or if the request has used up maxLagReadBytes.
 func (m *lagMeter) stamp(key messageKey) (ts uint64, ok bool) {
 	if ts, ok := m.stamps.get(key); ok || m.readLeft <= 0 {
 		return ts, ok
 	}
-	m.readLeft -= readBytes
 	batches, err := m.backend.Read(key.Stream, key.offset, 1)
-	if err != nil || len(batches) == 0 {
+	if err == nil && len(batches) == 0 {
+		return 0, true
+	}
+	if m.readLeft -= readBytes; err != nil {
 		return 0, false
 	}
 	m.readLeft -= max(len(batches[0].Batch)-readBytes, 0)
@@ -207,6 +215,8 @@ func (m *lagMeter) stamp(key messageKey) (ts uint64, ok bool) {
 type messageKey struct {
 	topics.Stream
 	offset uint64
+	// The progress of compaction is part of the key, because compaction may remove the message.
+	pass, cursor uint64
 }
 
 // stampCache remembers the timestamps of messages. If a consumer group makes no progress, its

@@ -129,9 +129,13 @@ func (o *ordered) turn() (worked bool) {
 // has ended.
 func (o *ordered) load(src *source) bool {
 	m, ok := o.read(src)
-	if m == nil {
-		return ok
+	if m != nil {
+		o.offer(src, m)
 	}
+	return ok
+}
+
+func (o *ordered) offer(src *source, m *wire.Message) {
 	src.head = m.Offset
 	o.merge.Offer(src.merged, m.TS, o.arrived(src, m.Offset))
 	if o.held > orderBytes && !src.r.sameBatch {
@@ -139,7 +143,6 @@ func (o *ordered) load(src *source) bool {
 		src.r.park()
 		src.parked = true
 	}
-	return true
 }
 
 // read returns the next message of a source, nil if there is none. ok is false if the
@@ -181,6 +184,10 @@ func (o *ordered) release(r timesvc.Released) bool {
 		var ok bool
 		if m, ok = o.read(src); m == nil {
 			return ok
+		}
+		if m.Offset != src.head { // the message was removed, and the next one may have to wait
+			o.offer(src, m)
+			return true
 		}
 	}
 	if r.Forced {

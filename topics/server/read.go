@@ -37,7 +37,6 @@ type reader struct {
 	down   bool
 	chunk  int    // bytes to read at once
 	since  uint64 // messages with smaller timestamps are skipped
-	whole  bool   // the log must have all of [lo, hi), so a missing batch is an error
 	cut    uint64 // if not 0, values are truncated to this length
 	// exact decides what happens if the message at lo has expired. If exact is set, the reader
 	// returns an error. Otherwise it skips to the first remaining message.
@@ -97,6 +96,9 @@ func (r *reader) next() (*wire.Message, error) {
 			r.held -= r.it.Memory()
 			r.it, r.open = batch.Iterator{}, false
 			r.dropMessage()
+			if r.down { // the batch may begin with a gap
+				r.hi = max(r.lo, min(r.hi, r.cur.Base))
+			}
 		}
 		if r.lo >= r.hi {
 			return nil, nil
@@ -111,20 +113,18 @@ func (r *reader) next() (*wire.Message, error) {
 			for i := range r.batches {
 				r.held += len(r.batches[i].Batch) + storedBytes
 			}
-			switch {
-			case err != nil:
+			if err != nil {
 				r.rest()
 				return nil, err
-			case r.lo >= r.hi:
-				return nil, nil
-			case len(r.batches) == 0 && r.whole:
-				return nil, fmt.Errorf("topic %s/%d: the log has nothing of offsets %d to %d", r.msg.Topic, r.msg.Partition, r.lo, r.hi)
-			case len(r.batches) == 0:
+			}
+			if r.lo >= r.hi || len(r.batches) == 0 {
 				return nil, nil
 			}
 		}
 		r.cur, r.batches = r.batches[0], r.batches[1:]
-		if r.asStored {
+		if !r.down && r.cur.Base >= r.hi { // the range ends in a gap
+			r.lo = r.hi
+		} else if r.asStored {
 			if m, err := r.stored(); m != nil || err != nil {
 				return m, err
 			}
@@ -140,6 +140,19 @@ type batchSizer interface {
 	BytesAt(s topics.Stream, offset uint64) int
 	// ReadAtMost is like Read, but only the first batch may exceed maxBytes.
 	ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error)
+}
+
+// cleaningReporter is implemented by a Backend whose partitions may have gaps.
+type cleaningReporter interface {
+	Cleaning(s topics.Stream) topics.Cleaning
+}
+
+// cleaning returns how far a partition has been compacted.
+func (s *Server) cleaning(p topics.Stream) (c topics.Cleaning) {
+	if b, ok := s.backend.(cleaningReporter); ok {
+		c = b.Cleaning(p)
+	}
+	return c
 }
 
 // reserveChunk waits for the memory of the next chunk's first batch, which may have any size.
@@ -164,8 +177,23 @@ func (r *reader) await(bytes int) error {
 	return r.large.wait(r.s.ctx, bytes)
 }
 
-// load reads the next chunk. It advances lo past expired messages.
-func (r *reader) load() (err error) {
+// load reads the next chunk. It advances lo past expired messages, and past a gap at the end of the
+// partition.
+func (r *reader) load() error {
+	next, err := r.readChunk()
+	if err != nil || len(r.batches) > 0 || r.down || r.lo >= min(next, r.hi) {
+		return err
+	}
+	// The offsets up to next are a gap, or their messages have arrived after the read.
+	if _, err = r.readChunk(); err == nil && len(r.batches) == 0 {
+		r.lo = max(r.lo, min(next, r.hi))
+	}
+	return err
+}
+
+// readChunk reads a chunk, and advances lo past expired messages. It returns the partition's next
+// offset after the read.
+func (r *reader) readChunk() (next uint64, err error) {
 	b := r.s.srv.backend
 	if r.down {
 		r.batches, err = b.ReadBack(r.stream, r.hi, r.chunk)
@@ -175,23 +203,20 @@ func (r *reader) load() (err error) {
 		r.batches, err = b.Read(r.stream, r.lo, r.chunk)
 	}
 	if err != nil {
-		return err
+		return 0, err
 	}
 	// Ask for the first unexpired offset. The batches do not show it, because it may be in the middle
-	// of a batch.
-	first, _, err := b.Bounds(r.stream)
-	if err != nil {
-		return err
-	}
-	if first <= r.lo {
-		return nil
+	// of a batch, or in a gap.
+	first, next, err := b.Bounds(r.stream)
+	if err != nil || first <= r.lo {
+		return next, err
 	}
 	expired := r.lo
 	r.lo = first
 	if r.exact && !r.down {
-		return wire.BelowStartError(r.partition(), expired, first)
+		return next, wire.BelowStartError(r.partition(), expired, first)
 	}
-	return nil
+	return next, nil
 }
 
 // partition returns the name that replies use for the reader's partition; see partitionOf.
@@ -206,7 +231,7 @@ func (r *reader) partition() wire.TopicSelector {
 // correct, the batch was already unreadable when the producer sent it. No other node can read it
 // either, so the error tells the client how to skip it.
 func (r *reader) unreadable(cause error) error {
-	if b := batch.Batch(r.cur.Batch); !b.Whole() || !b.Intact() {
+	if b := batch.Batch(r.cur.Batch); !b.WholeWithGaps() || !b.Intact() {
 		return fmt.Errorf("batch at offset %d of topic %s/%d: %w", r.cur.Base, r.msg.Topic, r.msg.Partition, cause)
 	}
 	r.unreadableEnd, r.msg.Stamp = r.cur.Next(), r.cur.Stamp
@@ -286,7 +311,7 @@ func (r *reader) enter() error {
 
 func (r *reader) iterate(reserve func(bytes int) bool) batch.Iterator {
 	b := batch.Batch(r.cur.Batch)
-	if b.Whole() && b.Compressed() {
+	if b.WholeWithGaps() && b.Compressed() {
 		r.s.srv.unpacking <- struct{}{}
 		defer func() { <-r.s.srv.unpacking }()
 	}
@@ -375,9 +400,14 @@ func (m *merge) next() (*wire.Message, error) {
 		return &first.msg, nil
 	}
 	first.parked = false
+	head := first.msg.Offset
 	msg, err := first.next()
+	if err == nil && msg != nil && msg.Offset != head {
+		first.park() // the message was removed, and the one after it may have to wait for other partitions
+		msg = nil
+	}
 	m.held += first.held
-	if msg == nil && err == nil { // the message has expired
+	if msg == nil && err == nil {
 		return m.next()
 	}
 	return msg, err

@@ -370,7 +370,7 @@ func (s *session) endSlow() {
 	}
 }
 
-// behind returns how many messages have not been sent to the client yet.
+// behind returns how many offsets the subscription has not read yet.
 func (sub *subscription) behind() (total uint64) {
 	for _, src := range sub.sources {
 		if _, next, err := sub.s.srv.backend.Bounds(src.r.stream); err == nil {
