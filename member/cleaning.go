@@ -14,14 +14,9 @@ import (
 // it should be called again at once. It learns from Expire which partitions have changed.
 func (e *Engine) Clean() (busy bool) { return e.cleaner.Step() }
 
-// Cleaning returns how far a partition is cleaned on this node. If this node leads its shard, problem
-// says what has stopped the cleaning, or is "".
-func (e *Engine) Cleaning(s topics.Stream) (c topics.Cleaning, problem string) {
-	if g := e.groups.Of(s); g != nil {
-		c = g.Cleanable().Cleaning(s)
-	}
-	return c, e.cleaner.Problem(s)
-}
+// CleaningProblem returns what has stopped the cleaning of a partition, or "". Only the leader of its
+// shard knows that.
+func (e *Engine) CleaningProblem(s topics.Stream) string { return e.cleaner.Problem(s) }
 
 // Ranges is topics.Reader.ReadRanges, for a shard that this node holds.
 func (e *Engine) Ranges(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error) {

@@ -90,7 +90,7 @@ func (n cleaningNode) run(times int, every time.Duration) {
 func (n cleaningNode) want(when string, offsets ...uint64) {
 	n.t.Helper()
 	var got []uint64
-	state, problem := n.Cleaning(n.stream())
+	state, problem := n.Cleaning(n.stream()), n.CleaningProblem(n.stream())
 	for from := state.First; from < state.Next; {
 		ranges, err := n.Ranges(n.stream(), from, 1)
 		if err != nil {
@@ -115,7 +115,7 @@ func TestSettingThePolicyCleansATopicAndFreesItsSegments(t *testing.T) {
 	compact := topics.Compaction{Policy: topics.Compact, DirtyPercent: 50}
 	n.configure(compact, topics.Annotation{Key: v1alpha1.AnnotationRestoring, Value: "backup"})
 	n.run(3, time.Second)
-	if state, _ := n.Cleaning(n.stream()); state.Pass != 0 {
+	if n.Cleaning(n.stream()).Pass != 0 {
 		t.Fatal("the topic was cleaned during a restore")
 	}
 	n.configure(compact)
