@@ -35,6 +35,7 @@ type node struct {
 	cat, shard *fake
 	followed   *fake // nil, or a shard that other nodes lead; see tail_test.go
 	now        time.Duration
+	level      topics.Level // the cluster's feature level
 }
 
 func newNode(t *testing.T, followed ...raftnode.GroupID) *node {
@@ -251,7 +252,7 @@ type fake struct {
 
 func newFake(n *node, id raftnode.GroupID, sm machine) *fake {
 	f := &fake{n: n, id: id, conf: onlyN1, sm: sm}
-	o := topics.LeaderOptions{ID: 1, Machine: sm,
+	o := topics.LeaderOptions{ID: 1, Machine: sm, Level: func() topics.Level { return n.level },
 		Reference: func() (int64, int64) { return 1_000_000 + f.ahead, 0 }, Raw: func() (time.Duration, uint32) { return 0, 0 }}
 	if f.broker, _ = sm.(*topics.Broker); f.broker != nil {
 		f.reader, o.View = topics.NewReader(new(sync.Mutex), f.broker, n.log), n.catalogue()
@@ -272,6 +273,7 @@ func (f *fake) Restored(*raftnode.ConfState, uint64) {}
 func (f *fake) Unload(segment uint64)                { f.broker.Unload(segment) }
 func (f *fake) FirstLive(s topics.Stream) uint64     { return f.broker.FirstLive(s) }
 func (f *fake) Removed() uint64                      { return f.broker.Removed() }
+func (f *fake) RetryExpiry(topics.Stream)            {}
 
 func (f *fake) Rewrite(first, segment uint64) { f.n.host.Rewrite(f.id, first, segment) }
 

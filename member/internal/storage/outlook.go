@@ -38,8 +38,8 @@ func (o outlook) covers(r wal.GroupRange) bool {
 	return o.first != nil && r.First > o.floor && r.Last <= o.from
 }
 
-// firstLive is like topics.Broker.FirstLive. A missing stream was deleted if the outlook covers one
-// of its batches.
+// firstLive is like topics.Broker.FirstLive. If the outlook covers a batch of a missing stream, its
+// topic was deleted, or later passes have replaced it.
 func (o outlook) firstLive(s topics.Stream) uint64 {
 	if first, ok := o.first[s]; ok {
 		return first
@@ -164,5 +164,5 @@ func (k *Keeper) explainFreed(g *replica, err error) error {
 	if !errors.Is(err, topics.ErrNotStored) || g.AppliedIndex() >= k.log.Group(uint64(g.id)).Stored().AsOf {
 		return err
 	}
-	return wire.Errorf(wire.Internal, "node %s is catching up with %s, and has already freed expired messages: read from another node", k.nodeName(k.c.ID), g.id.Name())
+	return wire.Errorf(wire.Internal, "node %s is catching up with %s, and has already freed expired or replaced messages: read from another node", k.nodeName(k.c.ID), g.id.Name())
 }

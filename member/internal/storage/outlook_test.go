@@ -89,7 +89,7 @@ func TestReplicaAdmitsWhatAnOutlookHasFreed(t *testing.T) {
 	m.plan()
 	m.run(3)
 	_, err := g.Reader().Read(m.stream("big"), 0, 1)
-	if err := m.ReadFailed(g.id, err); err == nil || !strings.Contains(err.Error(), "has already freed expired messages") {
+	if err := m.ReadFailed(g.id, err); err == nil || !strings.Contains(err.Error(), "has already freed expired or replaced messages") {
 		t.Errorf("read: %v", err)
 	}
 	if c, err := m.chunk(request{from: 2, g: g, Fetch: topics.Fetch{First: 1}}); err != nil || c.AsOf != later {

@@ -13,10 +13,10 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// reclaiming holds the state for freeing disk space. A batch is live if its topic exists and the
-// batch has not expired. A segment without live batches can be freed as it is. A segment that still
-// has some must be compacted (compact.go) before it is freed. Each node decides for itself which of
-// its segments to free or compact.
+// reclaiming holds the state for freeing disk space. A batch is live if its topic exists, and the
+// batch has neither expired nor been replaced by a copy (see topics.Cleaning). A segment without
+// live batches can be freed as it is. A segment that still has some must be compacted (compact.go)
+// before it is freed. Each node decides for itself which of its segments to free or compact.
 //
 // Invariant: a segment is kept for as long as the saved checkpoint refers to any of its messages.
 // After a restart, the node can therefore read every message in the restored state. See outlook.go

@@ -48,7 +48,7 @@ type Messages interface {
 	FirstLive(topics.Stream) uint64
 	// FirstOffsets returns the first offset of each stream, and the applied index at that moment.
 	FirstOffsets() (list []topics.StreamRecord, applied uint64)
-	// Removed returns a number that changes when messages expire or are deleted.
+	// Removed returns a number that changes when messages expire, are replaced by copies, or are deleted.
 	Removed() uint64
 	// RetryExpiry makes retention examine a stream again.
 	RetryExpiry(topics.Stream)
