@@ -176,7 +176,7 @@ func (p *idPublisher) resendUnknown() {
 	p.unknown = nil
 	p.listsMu.Unlock()
 	for ids := range slices.Chunk(unknown, 1000) {
-		if failed := p.resend(p.client, ids); failed > 0 {
+		if failed := p.resend(p.patient, ids); failed > 0 {
 			p.surprise("%d messages with an unknown outcome could not be sent again after the faults", failed)
 			return
 		}

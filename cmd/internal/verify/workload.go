@@ -36,6 +36,7 @@ type Workload struct {
 	topic   string
 
 	roaming []*client.Client // clients that use all nodes
+	patient *client.Client   // uses all nodes, and waits long for each; for the time after the faults
 	pinned  []*client.Client // for each node, a client that uses only that node
 	ids     *idPublisher
 	filler  int              // the client that fills segments
@@ -55,7 +56,7 @@ type Workload struct {
 func StartWorkload(c *Cluster, rec *history.Recorder, rate int) (*Workload, error) {
 	w := &Workload{cluster: c, clock: c.API.Clock, rec: rec, topic: rec.Setup().Topic}
 	w.running, w.stop = context.WithCancel(context.Background())
-	if err := w.connect(); err != nil {
+	if err := w.connect(rate); err != nil {
 		w.Stop()
 		return nil, err
 	}
@@ -76,11 +77,16 @@ func StartWorkload(c *Cluster, rec *history.Recorder, rate int) (*Workload, erro
 }
 
 // connect creates the text clients. The roaming ones begin with different nodes.
-func (w *Workload) connect() error {
+//
+// A client has progressed only when its backlog is gone, so its window has half a second's messages.
+func (w *Workload) connect(rate int) (err error) {
 	nodes := w.cluster.Nodes
+	if w.patient, err = w.cluster.client(client.Options{Stall: calmTimeout}, nodes...); err != nil {
+		return err
+	}
 	for i := range 3 {
 		first := i % len(nodes)
-		c, err := w.cluster.client(client.Options{Stall: stall}, slices.Concat(nodes[first:], nodes[:first])...)
+		c, err := w.cluster.client(client.Options{Stall: stall, WindowMessages: rate / 2}, slices.Concat(nodes[first:], nodes[:first])...)
 		if err != nil {
 			return err
 		}
@@ -135,8 +141,10 @@ func awaitProgress(clock timesvc.Clock, rec *history.Recorder, limit time.Durati
 func (w *Workload) Stop() []error {
 	w.stop()
 	w.wg.Wait()
-	for _, c := range slices.Concat(w.roaming, w.pinned) {
-		c.Close()
+	for _, c := range slices.Concat(w.roaming, w.pinned, []*client.Client{w.patient}) {
+		if c != nil {
+			c.Close()
+		}
 	}
 	return w.surprises
 }
