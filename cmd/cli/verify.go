@@ -38,7 +38,7 @@ type verifyFlags struct {
 const verifyHelp = `Checks that a cluster keeps its guarantees under faults. Clients publish and read while
 nodes are killed, paused, cut off and slowed down. Then verify reads every replica, and
 looks for lost, duplicated, reordered or diverged messages, stale reads, lost commits,
-crashes and stuck clients.
+crashes, stuck clients and wrongly compacted keys.
 
 By default it starts three nodes in a temporary folder, and removes them at the end.
 
@@ -48,7 +48,7 @@ By default it starts three nodes in a temporary folder, and removes them at the 
                yourself. It logs in with SASL/PLAIN only if WIBER_LOGIN=NAME:PASSWORD is set.
                It uses TLS with --ca-file, and for a login on another machine.
 
-verify creates and deletes only the topic and the group wiber-verify-RANDOM. Ctrl-C heals
+verify creates and deletes only topics and a group named wiber-verify-RANDOM*. Ctrl-C heals
 the faults, and checks what has been recorded. The seed fixes the faults, not their timing.
 
 The exit status is 0 for a pass and 1 for a violation. It is 2 if there is no verdict: after

@@ -52,12 +52,12 @@ func (c *Cluster) nodeAPI(n v1alpha1.NodeSpec) *apiclient.Client {
 	return &apiclient.Client{Base: "http://" + net.JoinHostPort(n.Host, strconv.Itoa(n.HTTPPort)), HTTP: c.API.HTTP, Clock: c.API.Clock}
 }
 
-// createTopic creates a topic whose messages do not expire, and returns the shard of each partition.
-func (c *Cluster) createTopic(ctx context.Context, name string, partitions int) (shards []int, err error) {
+// createTopic creates a topic with the settings that set makes, and returns the shard of each partition.
+func (c *Cluster) createTopic(ctx context.Context, name string, set func(*v1alpha1.TopicSpec)) (shards []int, err error) {
 	topic := v1alpha1.NewTopic()
-	topic.Name = name
-	topic.Spec.Partitions, topic.Spec.DeletionPolicy = partitions, v1alpha1.DeletionDelete
-	topic.Spec.Retention = v1alpha1.Retention{Age: v1alpha1.Forever, Bytes: v1alpha1.NoLimit, Messages: v1alpha1.NoLimit}
+	topic.Name, topic.Spec.DeletionPolicy = name, v1alpha1.DeletionDelete
+	set(&topic.Spec)
+	partitions := topic.Spec.Partitions
 	err = retry(ctx, c.API.Clock, requestTimeout, func(ctx context.Context) error {
 		if _, err := c.API.Put(ctx, topic, nil); err != nil {
 			return err
@@ -79,10 +79,11 @@ func (c *Cluster) createTopic(ctx context.Context, name string, partitions int) 
 	return shards, nil
 }
 
-// deleteTopic deletes the topic and the consumer group with this name, if they exist.
-func (c *Cluster) deleteTopic(ctx context.Context, name string) error {
+// deleteTopics deletes the topics and the consumer group of a run, if they exist.
+func (c *Cluster) deleteTopics(ctx context.Context, run string) error {
 	var errs []error
-	for _, kind := range []string{"group", "topic"} {
+	for _, object := range [][2]string{{"group", run}, {"topic", run}, {"topic", tableOf(run)}} {
+		kind, name := object[0], object[1]
 		err := retry(ctx, c.API.Clock, requestTimeout, func(ctx context.Context) error {
 			_, err := c.API.Do(ctx, http.MethodDelete, apiclient.Path+kind+"s/"+url.PathEscape(name), nil, nil)
 			if apiclient.RefusalCode(err) == http.StatusNotFound {

@@ -3,7 +3,7 @@
 //
 // It does not judge the record (package history does), print it (package report), or start the
 // cluster (package scratch). It uses only the ports and APIs that any client has. It heals only its
-// own faults, and deletes only its own topic and group. Runs with real nodes are tested in cmd/e2e.
+// own faults, and deletes only its own topics and group. Runs with real nodes are tested in cmd/e2e.
 //
 // Invariants, each with a test of the same name:
 //
@@ -96,19 +96,25 @@ func Run(ctx context.Context, c *Cluster, o Options) (*history.Record, error) {
 	name := newName()
 	if !o.KeepTopic {
 		defer func() {
-			if err := c.deleteTopic(context.WithoutCancel(ctx), name); err != nil {
+			if err := c.deleteTopics(context.WithoutCancel(ctx), name); err != nil {
 				o.Log.Warn(err)
 			}
 		}()
 	}
 	// An interrupt does not cancel the request, which could otherwise overtake the deletion.
-	shards, err := c.createTopic(context.WithoutCancel(ctx), name, Partitions)
+	shards, err := c.createTopic(context.WithoutCancel(ctx), name, func(s *v1alpha1.TopicSpec) {
+		s.Partitions = Partitions
+		s.Retention = v1alpha1.Retention{Age: v1alpha1.Forever, Bytes: v1alpha1.NoLimit, Messages: v1alpha1.NoLimit}
+	})
 	if err != nil {
 		return nil, err
 	}
 	rec := history.NewRecorder(c.API.Clock, history.Setup{Seed: o.Seed, Target: o.Target, Topic: name, Partitions: Partitions, Nodes: c.Names(), WantFaults: len(chosen) > 0})
 	for _, sentence := range unchecked {
 		rec.AddUnchecked(sentence)
+	}
+	if err := c.createTable(context.WithoutCancel(ctx), rec); err != nil {
+		return nil, err
 	}
 	r := &run{Options: o, clock: c.API.Clock, rec: rec}
 	return r.wiber(ctx, newObserver(c, rec, shards, nodes), chosen)
@@ -183,8 +189,15 @@ func (r *run) wiber(ctx context.Context, seen *observer, chosen []play) (*histor
 	if ctx.Err() != nil || seen.crashed() || stuck && conclusive {
 		patience = hurry
 	}
-	err = cmp.Or(ReadReplicas(seen.cluster, r.rec, patience), retry(open, r.clock, patience, seen.lookForExits))
-	return r.record(conclusive), err
+	var tableErr error
+	var reading sync.WaitGroup
+	reading.Go(func() { tableErr = replayReplicas(seen.cluster, r.rec, patience) })
+	err = ReadReplicas(seen.cluster, r.rec, patience)
+	reading.Wait()
+	err = cmp.Or(err, retry(open, r.clock, patience, seen.lookForExits))
+	record := r.record(conclusive)
+	record.Table.Err = tableErr
+	return record, err
 }
 
 // perform runs plays until the time is up. It ends early if a node crashes, which decides the verdict.
@@ -223,6 +236,7 @@ func RunKafka(ctx context.Context, o Options, leaderAcks bool) (*history.Record,
 		}
 	}()
 	r := &run{Options: o, clock: o.Kafka.Clock, rec: history.NewRecorder(o.Kafka.Clock, setup)}
+	r.rec.AddUnchecked("compaction: the run has no compacted topic with --bootstrap")
 	kafka, err := r.startKafka(o.Rate)
 	if err != nil {
 		return nil, err

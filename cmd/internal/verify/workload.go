@@ -27,8 +27,8 @@ const (
 	maxSurprises = 10
 )
 
-// Workload is Wiber's own clients: text and HTTP publishers, a subscription, and a linearizable
-// reader for each node. They write what they do to a recorder.
+// Workload is Wiber's own clients: text and HTTP publishers, a subscription, a linearizable
+// reader for each node, and those of the compacted topic. They write what they do to a recorder.
 type Workload struct {
 	cluster *Cluster
 	clock   timesvc.Clock
@@ -69,6 +69,10 @@ func StartWorkload(c *Cluster, rec *history.Recorder, rate int) (*Workload, erro
 	w.wg.Go(w.ids.resendLoop)
 	w.wg.Go(func() { w.produceLoop(numbers, w.roaming[1], rate-rate/3) })
 	w.wg.Go(func() { w.subscribeLoop(subscriber, w.roaming[2]) })
+	if table := rec.TableTopic(); table != "" {
+		w.wg.Go(func() { w.writeLoop(table) })
+		w.wg.Go(func() { w.replayLoop(table) })
+	}
 	for i, n := range c.Nodes {
 		reader := rec.AddClient(history.Client{Name: "reader-" + n.ID, Role: history.Reader})
 		w.wg.Go(func() { w.readLoop(reader, i) })
@@ -208,15 +212,20 @@ func (s slots) try(wg *sync.WaitGroup, do func()) {
 
 // finish records the result of a publish in the text protocol, and returns its outcome.
 func (w *Workload) finish(a history.Attempt, r client.Result) history.Outcome {
-	outcome := history.Unknown
-	if failed, ok := errors.AsType[*client.PublishError](r.Err); ok && failed.Class == wire.NotWritten {
-		outcome = history.Refused
-	} else if r.Err == nil {
-		outcome = history.Acknowledged
-	}
+	outcome := outcomeOf(r)
 	if errors.Is(r.Err, client.ErrReused) {
 		w.surprise("message %s: %v", a.Key, r.Err)
 	}
 	w.rec.Finish(a, outcome, r.Receipt, r.Err)
 	return outcome
+}
+
+func outcomeOf(r client.Result) history.Outcome {
+	if failed, ok := errors.AsType[*client.PublishError](r.Err); ok && failed.Class == wire.NotWritten {
+		return history.Refused
+	}
+	if r.Err != nil {
+		return history.Unknown
+	}
+	return history.Acknowledged
 }

@@ -22,6 +22,7 @@ func Check(r *Record) *Result {
 	c.checkReads(final)
 	c.checkDeliveries(final)
 	c.checkCommits()
+	c.checkTable()
 	c.checkExits()
 	c.checkProgress()
 
@@ -74,6 +75,7 @@ func (c *checker) chooseProperties() {
 	for p := range Properties {
 		c.result.Findings[p].Checked = true
 	}
+	c.result.Findings[Compaction].Checked = c.Table.Topic != "" // otherwise the run has said why not
 	switch {
 	case c.Foreign:
 		c.skip("Kafka's protocol shows neither single replicas nor processes, and has no linearizable reads", Diverged, Stale, Crash)

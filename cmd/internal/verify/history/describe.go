@@ -90,6 +90,9 @@ func (c *checker) deliveries(list ...*Delivery) (operations []Operation) {
 
 // lastOperation describes the last operation of a client, if it had one.
 func (c *checker) lastOperation(client int) []Operation {
+	if n := len(c.Table.Replays); n > 0 && c.Clients[client].Role == Cleaner {
+		return []Operation{replayed(&c.Table.Replays[n-1])}
+	}
 	for _, p := range slices.Backward(c.Publishes) {
 		if p.Client == client {
 			return c.publishes(&p)

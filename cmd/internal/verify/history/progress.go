@@ -46,6 +46,9 @@ func (r *Record) waiting() []int {
 	}
 	var waiting []int
 	for i, c := range r.Clients {
+		if c.Role == Cleaner {
+			done[i] = slices.ContainsFunc(r.Table.Replays, func(p Replay) bool { return inTime(p.Span) && r.Table.cleanedSince(&p, r.Healed) })
+		}
 		if !done[i] && !c.Occasional {
 			waiting = append(waiting, i)
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Record is everything that happened to one topic and one consumer group during a run. All times
+// Record is everything that happened to the topics and the consumer group of a run. All times
 // are durations since the start of the run, from one monotonic clock.
 type Record struct {
 	Setup
@@ -25,6 +25,7 @@ type Record struct {
 	Commits    []Commit
 	Lookups    []Lookup // only those that succeeded
 	Logs       []Log    // read at the end
+	Table      Table
 
 	Faults  []Fault
 	Leaders []Leader // in the order of time
@@ -70,6 +71,8 @@ const (
 	// Group is a consumer group with all its members. It starts at offset 0 and may get messages
 	// again, but skips none.
 	Group
+	// Cleaner stands for the clients of the compacted topic. It progresses when old values are removed.
+	Cleaner
 )
 
 // Client is one client of the workload.

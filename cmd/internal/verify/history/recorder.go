@@ -209,7 +209,8 @@ func (r *Recorder) Record() *Record {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	record := r.record
-	record.Publishes = slices.Clone(record.Publishes) // the other lists only grow
+	// The other lists only grow.
+	record.Publishes, record.Table.Writes = slices.Clone(record.Publishes), slices.Clone(record.Table.Writes)
 	record.End = r.Now()
 	return &record
 }

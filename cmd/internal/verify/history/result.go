@@ -17,6 +17,7 @@ const (
 	LostCommit
 	Crash
 	Stuck
+	Compaction
 
 	// Properties is the number of properties.
 	Properties
@@ -33,6 +34,7 @@ var properties = [Properties]struct{ name, meaning string }{
 	LostCommit:    {"commit", "an acknowledged commit is never lost"},
 	Crash:         {"crash", "no node exits unless it is killed"},
 	Stuck:         {"stuck", "all clients progress within 30 s after healing"},
+	Compaction:    {"compaction", "replaying a compacted topic gives each key's latest value"},
 }
 
 // String returns the name of the property, such as "lost".

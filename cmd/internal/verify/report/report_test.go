@@ -61,7 +61,7 @@ func TestText(t *testing.T) {
 Violations (3.17 is message 17 of client 3; 2@40 is offset 40 of partition 2):
   lost at 6.000s: message 0.0 was acknowledged at 0@0 but is missing on n1, n2
       1.000s to 6.000s, producer: publish 0.0: acknowledged at 0@0
-`, "\nlost        1 violation   each", "\nphantom     ok   ", "\nstale       not checked", "Not checked:\n  stale: ")
+`, "\nlost         1 violation   each", "\nphantom      ok   ", "\nstale        not checked", "Not checked:\n  stale: ")
 	if want := "\nFAIL: violated: lost (1), crash (1) (seed 4711, 10s)\n"; !strings.HasSuffix(text, want) {
 		t.Errorf("the last line is not %q:\n%s", want, text)
 	}
