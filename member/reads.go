@@ -48,6 +48,12 @@ func (e *Engine) Extent(s topics.Stream) (topics.Extent, error) {
 	return x, nil
 }
 
+// Cleaning returns the state of a partition's key compaction.
+func (e *Engine) Cleaning(s topics.Stream) (c topics.Cleaning) {
+	e.groups.Of(s).View(func(v group.View) { c = v.Broker.Cleaning(s) })
+	return c
+}
+
 // Seek implements backend.Reader.
 func (e *Engine) Seek(s topics.Stream, ts uint64) (uint64, error) {
 	g, ok := e.streamGroup(s)

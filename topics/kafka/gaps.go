@@ -9,7 +9,7 @@ import (
 
 // cleaningReporter is an optional part of a Backend. Without it, no partition counts as compacted.
 type cleaningReporter interface {
-	Cleaning(s topics.Stream) (c topics.Cleaning, problem string)
+	Cleaning(s topics.Stream) topics.Cleaning
 }
 
 // bytesFrom estimates the size of a partition's messages from an offset below x.Next. Offsets are a
@@ -17,7 +17,7 @@ type cleaningReporter interface {
 func (s *Server) bytesFrom(p topics.Stream, x topics.Extent, offset uint64) int {
 	from, bytes := x.First, x.Bytes
 	if b, ok := s.backend.(cleaningReporter); ok {
-		if c, _ := b.Cleaning(p); c.Pass > 0 {
+		if c := b.Cleaning(p); c.Pass > 0 {
 			from, bytes = c.FirstUncleaned(), c.Uncleaned()
 		}
 	}

@@ -144,13 +144,13 @@ type batchSizer interface {
 
 // cleaningReporter is implemented by a Backend whose partitions may have gaps.
 type cleaningReporter interface {
-	Cleaning(s topics.Stream) (c topics.Cleaning, problem string)
+	Cleaning(s topics.Stream) topics.Cleaning
 }
 
 // cleaning returns how far a partition has been compacted.
 func (s *Server) cleaning(p topics.Stream) (c topics.Cleaning) {
 	if b, ok := s.backend.(cleaningReporter); ok {
-		c, _ = b.Cleaning(p)
+		c = b.Cleaning(p)
 	}
 	return c
 }

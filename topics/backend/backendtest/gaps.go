@@ -41,21 +41,20 @@ func (f *Fake) Skip(topic string, partition uint32, n uint64) {
 	f.wakeStream(s)
 }
 
-// Cleaning returns the state of a partition's key compaction. Each call of Compact is a whole pass,
-// and there is never a problem.
-func (f *Fake) Cleaning(s topics.Stream) (c topics.Cleaning, problem string) {
+// Cleaning returns the state of a partition's key compaction. Each call of Compact is a whole pass.
+func (f *Fake) Cleaning(s topics.Stream) topics.Cleaning {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	p := f.parts[s]
 	if p == nil {
-		return c, ""
+		return topics.Cleaning{}
 	}
-	c = p.cleaning
+	c := p.cleaning
 	c.Extent = p.extent()
 	for _, b := range p.batches {
 		if b.Base < c.Goal {
 			c.CopyBytes += uint64(len(b.Batch))
 		}
 	}
-	return c, ""
+	return c
 }
