@@ -149,7 +149,8 @@ func appliedKey(o v1alpha1.Object) string {
 }
 
 // postponeLowering returns cl with the current default retention, if cl lowers it and a topic of
-// the file still lacks its own limits. The new default could remove that topic's messages.
+// the file still lacks its own limits or its compaction policy. The new default could remove
+// that topic's messages.
 func (f *followedFile) postponeLowering(cl *v1alpha1.Cluster, documents []manifests.Document) *v1alpha1.Cluster {
 	old, err := f.c.cluster(cl.Name)
 	if err != nil || cl.Spec.Retention.StricterThan(old.Spec.Retention) == (v1alpha1.Retention{}) {
@@ -157,7 +158,7 @@ func (f *followedFile) postponeLowering(cl *v1alpha1.Cluster, documents []manife
 	}
 	for _, d := range documents {
 		t, ok := d.Object.(*v1alpha1.Topic)
-		if ok && cmp.Or(t.Namespace, cl.Name) == cl.Name && t.Spec.Retention != (v1alpha1.Retention{}) && f.applied[appliedKey(t)] != hash(t) {
+		if ok && cmp.Or(t.Namespace, cl.Name) == cl.Name && (t.Spec.Retention != v1alpha1.Retention{} || t.Spec.Compacted()) && f.applied[appliedKey(t)] != hash(t) {
 			cl = cl.Clone()
 			cl.Spec.Retention = old.Spec.Retention
 			break

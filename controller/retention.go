@@ -75,7 +75,7 @@ func (c *Controller) awaitTopicList(cl *v1alpha1.Cluster) ([]v1alpha1.Topic, err
 // changes from before to after.
 func shortened(topics []v1alpha1.Topic, before, after v1alpha1.Retention) (names []string) {
 	for i := range topics {
-		if own := topics[i].Spec.Retention; own.Or(after).StricterThan(own.Or(before)) != (v1alpha1.Retention{}) {
+		if spec := &topics[i].Spec; spec.Limits(after).StricterThan(spec.Limits(before)) != (v1alpha1.Retention{}) {
 			names = append(names, topics[i].Name)
 		}
 	}

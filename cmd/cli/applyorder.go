@@ -13,9 +13,9 @@ import (
 const orderTimeout = 10 * time.Second
 
 // limitsFirst returns the documents in the order in which they must be applied. If they lower a
-// cluster's default retention, its existing topics that set limits come first. Otherwise the new
-// default could remove their messages before they get their own limits. Errors are ignored, because
-// the apply reports them.
+// cluster's default retention, its existing topics that set limits or a compaction policy come first.
+// Otherwise the new default could remove their messages before they get these. Errors are ignored,
+// because the apply reports them.
 func limitsFirst(ctx context.Context, s *apiclient.Client, documents []manifests.Document) []manifests.Document {
 	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 	defer cancel()
@@ -28,7 +28,7 @@ func limitsFirst(ctx context.Context, s *apiclient.Client, documents []manifests
 			lowered[o.Name] = len(o.Spec.Retention.Limits()) > 0 && s.Get(ctx, apiclient.Path+"clusters/"+o.Name, nil, &old) == nil &&
 				len(o.Spec.Retention.StricterThan(old.Spec.Retention).Limits()) > 0
 		case *v1alpha1.Topic:
-			if !lowered[o.Namespace] || o.Spec.Retention == (v1alpha1.Retention{}) {
+			if !lowered[o.Namespace] || o.Spec.Retention == (v1alpha1.Retention{}) && !o.Spec.Compacted() {
 				break
 			}
 			if _, err := s.Object(ctx, o); err == nil {

@@ -150,7 +150,7 @@ func (a *app) edit(ctx context.Context, o v1alpha1.Object) error {
 			return &keptEditError{refusal, path}
 		}
 		text = edited
-		answer, err := a.putEdited(ctx, s, &read, o.Type().Kind, text)
+		answer, err := a.putEdited(ctx, s, &read, o, text)
 		switch {
 		case err == nil:
 			a.warn(answer.Warnings())
@@ -223,14 +223,17 @@ func (a *app) openEditor(path, header string, text []byte) ([]byte, error) {
 	return edited, failure
 }
 
-// putEdited sends the edited text of an object to the controller. The parameter "read" is the
-// metadata that the object had before the edit. If the object has changed on the controller since
+// putEdited sends the edited text of an object to the controller. The parameters "read" and "before"
+// are the metadata and the object before the edit. If the object has changed on the controller since
 // then, the controller refuses the request. If the text is invalid, the error has the type
 // manifests.Errors.
-func (a *app) putEdited(ctx context.Context, s *apiclient.Client, read *v1alpha1.ObjectMeta, kind string, text []byte) (apiclient.Response, error) {
-	o, err := decodeChanged(read, kind, text)
+func (a *app) putEdited(ctx context.Context, s *apiclient.Client, read *v1alpha1.ObjectMeta, before v1alpha1.Object, text []byte) (apiclient.Response, error) {
+	o, err := decodeChanged(read, before.Type().Kind, text)
 	if err != nil {
 		return apiclient.Response{}, err
+	}
+	if t, ok := before.(*v1alpha1.Topic); ok {
+		markRemovedCompaction(t, o.(*v1alpha1.Topic))
 	}
 	m := o.Meta()
 	m.UID = read.UID
@@ -255,6 +258,13 @@ func markRemovedAnnotations(read, changed *v1alpha1.ObjectMeta) {
 		if _, kept := changed.Annotations[key]; !kept && strings.HasPrefix(key, v1alpha1.AnnotationKafkaPrefix) {
 			changed.Annotations[key] = ""
 		}
+	}
+}
+
+// markRemovedCompaction makes a topic lose its compaction policy if the user has removed it.
+func markRemovedCompaction(read, changed *v1alpha1.Topic) {
+	if read.Spec.Compacted() && changed.Spec.Compaction.Policy == "" {
+		changed.Spec.Compaction.Policy = v1alpha1.CompactionNone
 	}
 }
 

@@ -143,6 +143,13 @@ func patched(kind string, read *v1alpha1.ObjectMeta, current []byte, apply patch
 	if err != nil {
 		return nil, err
 	}
+	if t, ok := o.(*v1alpha1.Topic); ok {
+		var before v1alpha1.Topic
+		if err := json.Unmarshal(current, &before); err != nil {
+			return nil, err
+		}
+		markRemovedCompaction(&before, t)
+	}
 	// A patch may name the version that it is meant for. The generation stays unset, because with it
 	// the controller would overwrite labels and annotations that have changed since.
 	wanted, err := apiclient.MetaOf(text)

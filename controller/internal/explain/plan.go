@@ -166,10 +166,10 @@ func (p *planner) planTopic(t *target, topic *v1alpha1.Topic) (entry v1alpha1.Ob
 		}
 		entry.Result, t.planned[topic.Name] = string(result), true
 		if old != nil {
-			topic = topic.WithStoredAnnotations(old)
+			entry.Warnings = nodeapi.SpecWarnings(old, topic)
+			topic = topic.AsStored(old)
 			entry.Changes = changes(old.ObjectMeta, topic.ObjectMeta, old.Spec, topic.Spec)
-			entry.Warnings = nodeapi.PartitionWarnings(old, topic)
-			entry.Removals = p.removals(t, old, topic.Spec.Retention)
+			entry.Removals = p.removals(t, old, &topic.Spec)
 		}
 	}
 	if t.noQuorum && entry.Result != string(store.Unchanged) {
@@ -190,7 +190,7 @@ func (p *planner) addDefaultRetention(ctx context.Context, entry *v1alpha1.Objec
 	}
 	for name, topic := range t.topics {
 		if !t.planned[name] {
-			entry.Removals = append(entry.Removals, p.removals(t, topic, topic.Spec.Retention)...)
+			entry.Removals = append(entry.Removals, p.removals(t, topic, &topic.Spec)...)
 		}
 	}
 	slices.SortFunc(entry.Removals, func(a, b v1alpha1.Removal) int {
@@ -198,10 +198,9 @@ func (p *planner) addDefaultRetention(ctx context.Context, entry *v1alpha1.Objec
 	})
 }
 
-// removals returns one Removal if a topic would get a lower limit, given its own limits after the
-// plan.
-func (p *planner) removals(t *target, topic *v1alpha1.Topic, own v1alpha1.Retention) []v1alpha1.Removal {
-	lowered := own.Or(t.after.Spec.Retention).StricterThan(topic.Spec.Retention.Or(t.before.Spec.Retention))
+// removals returns one Removal if a topic would get a lower limit, given its spec after the plan.
+func (p *planner) removals(t *target, topic *v1alpha1.Topic, after *v1alpha1.TopicSpec) []v1alpha1.Removal {
+	lowered := after.Limits(t.after.Spec.Retention).StricterThan(topic.Spec.Limits(t.before.Spec.Retention))
 	if lowered == (v1alpha1.Retention{}) {
 		return nil
 	}

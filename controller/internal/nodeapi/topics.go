@@ -114,16 +114,22 @@ func (b *Backend) putTopic(ctx context.Context, cluster string, t *v1alpha1.Topi
 		warnings = topicWarnings(old, t, cl.Spec.Retention)
 	}
 	if dryRun {
-		return apiserver.Put{Object: t.WithStoredAnnotations(old), Result: string(result), Warnings: warnings}, nil
+		return apiserver.Put{Object: t.AsStored(old), Result: string(result), Warnings: warnings}, nil
 	}
 	// Send only the name, the annotations and the spec. The catalogue sets the other fields.
 	body := &v1alpha1.Topic{TypeMeta: t.TypeMeta, ObjectMeta: v1alpha1.ObjectMeta{Name: t.Name, Annotations: t.Annotations}, Spec: t.Spec}
+	if !t.Spec.Compacted() && (old == nil || !old.Spec.Compacted()) {
+		body.Spec.Compaction = v1alpha1.Compaction{} // nothing to remove, and released nodes refuse the field
+	}
 	r := Request{Method: http.MethodPut, Name: t.Name, Body: body}
 	if create {
 		r.Query = url.Values{"create": {"true"}}
 	}
 	now := new(v1alpha1.Topic)
 	header, err := b.router.try(ctx, cl, r, now)
+	if err != nil && strings.Contains(err.Error(), "compaction: unknown field") {
+		err = v1alpha1.Conflict(v1alpha1.KindTopic, t.Name, `a node runs a release without compaction: upgrade all nodes, then run "wiberctl rollout finish"`)
+	}
 	if err != nil {
 		return apiserver.Put{}, err
 	}
@@ -145,6 +151,12 @@ func (b *Backend) putTopic(ctx context.Context, cluster string, t *v1alpha1.Topi
 // Admit returns the result of putting the topic t, or why it is refused. old is the existing topic,
 // or nil.
 func Admit(old, t *v1alpha1.Topic) (store.Result, error) {
+	after := t.AsStored(old)
+	if after.Spec.Compacted() { // it may have settings that t omits
+		if errs := after.Spec.Validate(); len(errs) > 0 {
+			return "", v1alpha1.Invalid(v1alpha1.KindTopic, t.Name, errs)
+		}
+	}
 	if old == nil {
 		return store.Created, Creatable(t)
 	}
@@ -154,24 +166,42 @@ func Admit(old, t *v1alpha1.Topic) (store.Result, error) {
 	if errs := t.ValidateUpdate(old); len(errs) > 0 {
 		return "", v1alpha1.Invalid(v1alpha1.KindTopic, t.Name, errs)
 	}
-	if old.Spec != t.Spec || !maps.Equal(old.Annotations, t.WithStoredAnnotations(old).Annotations) {
+	if old.Spec != after.Spec || !maps.Equal(old.Annotations, after.Annotations) {
 		return store.Configured, nil
 	}
 	return store.Unchanged, nil
 }
 
-// PartitionWarnings returns a warning if t has more partitions than old.
-func PartitionWarnings(old, t *v1alpha1.Topic) []string {
-	if t.Spec.Partitions <= old.Spec.Partitions {
-		return nil
+// SpecWarnings returns warnings about the partitions and the compaction policy that the topic old
+// gets when t is applied.
+func SpecWarnings(old, t *v1alpha1.Topic) (warnings []string) {
+	warn := func(format string, args ...any) {
+		warnings = append(warnings, "topic "+t.Name+" "+fmt.Sprintf(format, args...))
 	}
-	return []string{fmt.Sprintf("topic %s gets more partitions: new messages of some keys go to other partitions than before", t.Name)}
+	if t.Spec.Partitions > old.Spec.Partitions {
+		warn("gets more partitions: new messages of some keys go to other partitions than before")
+	}
+	switch was, policy := old.Spec.Compaction.Policy, t.Spec.Compaction.Policy; {
+	case policy == was:
+	case was == "" && t.Spec.Compacted():
+		warn("gets the compaction policy %s: only the newest message of each key will be kept, and messages without a key will be refused", policy)
+	case was == "":
+	case policy == "":
+		warn("keeps its compaction policy %s, although spec.compaction is omitted; to remove it, set its policy to None", was)
+	case policy == v1alpha1.CompactionNone:
+		warn("loses its compaction policy %s: all messages will be kept until its retention, or the cluster's, removes them", was)
+	case policy == v1alpha1.CompactAndExpire:
+		warn("gets the compaction policy %s: its retention will remove even the newest message of a key", policy)
+	default:
+		warn("gets the compaction policy %s: its retention will no longer apply", policy)
+	}
+	return warnings
 }
 
 // topicWarnings returns warnings about effects of a topic's new spec that the user may not expect.
 func topicWarnings(old, t *v1alpha1.Topic, defaults v1alpha1.Retention) []string {
-	warnings := PartitionWarnings(old, t)
-	before, after := old.Spec.Retention.Or(defaults), t.Spec.Retention.Or(defaults)
+	warnings := SpecWarnings(old, t)
+	before, after := old.Spec.Limits(defaults), t.AsStored(old).Spec.Limits(defaults)
 	if lowered := after.StricterThan(before).Limits(); len(lowered) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the retention of topic %s is lowered to %s: older messages will be removed", t.Name, strings.Join(lowered, ", ")))
 	}
