@@ -238,6 +238,8 @@ func (b nodeBackend) Counters() backend.Counters {
 		PacketsUntaken: packets.untaken.Load(), PacketsStrange: packets.strangers.Load(),
 		ProbesAsked: clock.asked.Load(), ProbesAnswered: clock.answered.Load(),
 	}
+	cleaner := b.cleaner.Counters()
+	c.CleanerReadBytes, c.CleanerCopiedBytes, c.CleanerOverdue = cleaner.ReadBytes, cleaner.CopiedBytes, cleaner.Overdue
 	if tcp := b.n.links.tcp.Load(); tcp != nil {
 		c.MessagesDropped = tcp.Dropped()
 	}

@@ -336,4 +336,9 @@ type Counters struct {
 	// ProbesAsked counts the clock probes that this node has sent. ProbesAnswered counts the probes
 	// of other nodes that this node has answered.
 	ProbesAsked, ProbesAnswered uint64
+
+	// These fields count what this node has read and copied to clean compacted topics. CleanerOverdue is
+	// for how long its oldest unfinished pass has been due.
+	CleanerReadBytes, CleanerCopiedBytes uint64
+	CleanerOverdue                       time.Duration
 }

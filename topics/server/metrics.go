@@ -158,6 +158,9 @@ func (s *Server) scrape(out web.Scrape) {
 	for state, waiting := range map[string]int{"sent": n.ForwardsSent, "waiting": n.ForwardsWaiting} {
 		out.Gauge("wiber_forwards", "Unanswered requests of this node: sent to their leaders, or waiting.", float64(waiting), "state", state)
 	}
+	out.Counter("wiber_cleaner_read_bytes_total", "Bytes that this node has read to clean compacted topics.", n.CleanerReadBytes)
+	out.Counter("wiber_cleaner_copied_bytes_total", "Bytes that this node has written to the log again to clean compacted topics.", n.CleanerCopiedBytes)
+	out.Gauge("wiber_cleaner_overdue_seconds", "For how long the oldest unfinished pass over a partition that this node leads has been due.", n.CleanerOverdue.Seconds())
 	out.Counter("wiber_raft_messages_dropped_total", "Dropped raft messages: a queue was full, or the peer was not connected.", n.MessagesDropped)
 	for what, packets := range map[string]uint64{"sent": n.PacketsSent, "received": n.PacketsReceived, "untaken": n.PacketsUntaken, "strange": n.PacketsStrange, "no-room": n.PacketsNoRoom} {
 		out.Counter("wiber_peer_packets_total", "UDP packets of the peer port, by outcome.", packets, "what", what)
