@@ -174,8 +174,8 @@ measure: ## what three real nodes do, fsync on: rates, latencies, processor, syn
 	$(GO) test -run '^$$' -bench '^BenchmarkMeasure' -benchtime 6x -timeout 60m ./cmd/e2e
 
 .PHONY: measure-storage
-measure-storage: ## freeing, compaction, restarts and rebuilds: MB=10000 of history on each node, REBUILDS=6, BENCH=History, PROGRAM=another wiberctl
-	WIBER_MEASURE_MB=$(MB) WIBER_MEASURE_REBUILDS=$(REBUILDS) WIBER_E2E_PROGRAM=$(abspath $(PROGRAM)) $(GO) test -run '^$$' -bench '^BenchmarkStorage$(BENCH)' -benchtime 6x -timeout 180m ./cmd/e2e
+measure-storage: ## freeing, compaction, restarts and rebuilds: MB=10000 of history on each node, REBUILDS=6, DURATION=600 and KEYS=1000000 for BENCH=Cleaning, BENCH=History, PROGRAM=another wiberctl
+	WIBER_MEASURE_MB=$(MB) WIBER_MEASURE_REBUILDS=$(REBUILDS) WIBER_MEASURE_SECONDS=$(DURATION) WIBER_MEASURE_KEYS=$(KEYS) WIBER_E2E_PROGRAM=$(abspath $(PROGRAM)) $(GO) test -run '^$$' -bench '^BenchmarkStorage$(BENCH)' -benchtime 6x -timeout 180m ./cmd/e2e
 
 .PHONY: screenshots
 screenshots: ## replace the screenshots in docs/img (needs chromium)

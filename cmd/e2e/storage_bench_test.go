@@ -160,7 +160,7 @@ func BenchmarkStorageBatches(b *testing.B) {
 	m := newStorageBench(b)
 	describeMachine(b, m.dir)
 	m.limitTopics(128 << 20)
-	publish := func(d time.Duration) (result struct{ Messages, Seconds float64 }) {
+	publish := func(d time.Duration) (result published) {
 		out := m.cluster.run("bench", "pub", "--nodes", strings.Join(m.addresses(m.names...), ","), "--topic", measureTopic(0),
 			"--size", strconv.Itoa(m.size), "--duration", d.String(), "-o", "json")
 		if err := json.Unmarshal([]byte(out), &result); err != nil {
@@ -226,20 +226,24 @@ func (m *bench) fillMB(n int) time.Duration {
 // limitTopics sets the retention, in bytes, of the topics that makeTopics has created.
 func (m *bench) limitTopics(bytes int) {
 	for i := range measureTopics {
-		spec := strings.NewReader(fmt.Sprintf(`{"retention": {"bytes": %d}}`, bytes))
-		req, err := http.NewRequest(http.MethodPut, m.nodeURL("n1", "/v1/topics/"+measureTopic(i)), spec)
-		if err != nil {
-			m.b.Fatal(err)
-		}
-		req.Header.Set("Content-Type", "application/json")
-		resp, err := httpClient.Do(req)
-		if err != nil {
-			m.b.Fatal(err)
-		}
-		resp.Body.Close()
-		if resp.StatusCode != http.StatusOK {
-			m.b.Fatalf("set the retention of %s: %s", measureTopic(i), resp.Status)
-		}
+		m.putTopic(measureTopic(i), fmt.Sprintf(`{"retention": {"bytes": %d}}`, bytes))
+	}
+}
+
+// putTopic gives a topic a spec, which is in JSON.
+func (m *bench) putTopic(name, spec string) {
+	req, err := http.NewRequest(http.MethodPut, m.nodeURL("n1", "/v1/topics/"+name), strings.NewReader(spec))
+	if err != nil {
+		m.b.Fatal(err)
+	}
+	req.Header.Set("Content-Type", "application/json")
+	resp, err := httpClient.Do(req)
+	if err != nil {
+		m.b.Fatal(err)
+	}
+	resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		m.b.Fatalf("set the spec of %s: %s", name, resp.Status)
 	}
 }
 
