@@ -2,10 +2,8 @@ package member
 
 import (
 	"context"
-	"slices"
 	"time"
 
-	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member/internal/catalogue"
 	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/member/sim/planted"
@@ -86,6 +84,10 @@ func (pub *publisher) submitPublish(p *backend.Publish) {
 	}
 	request.Term, request.WhileLed = p.Term, p.WhileLed
 	pub.groups.SenderOf(stream).Submit(request, p.Timeout, func(r topics.Result, err error) {
+		if r.Duplicate && hasKafkaProducer(p.Batch) {
+			// The sequence number alone identifies the batch, whatever is left of the original.
+			r.NoOffset, r.Content = false, 0
+		}
 		if err == nil {
 			err = pub.publishError(p, r)
 		}
@@ -107,6 +109,14 @@ func restoredSpan(p *backend.Publish) *topics.Span {
 		return nil
 	}
 	return &topics.Span{From: p.Restored.Offset - p.Gap, Count: uint32(p.Gap) + uint32(offsets)}
+}
+
+func hasKafkaProducer(b batch.Batch) bool {
+	if len(b) < batch.HeaderBytes {
+		return false
+	}
+	_, ok := b.Producer()
+	return ok
 }
 
 // publishError is like group.ResultError, but for a publish. It also checks that a duplicate has the same
@@ -152,7 +162,7 @@ func (pub *publisher) checkLamport(n uint64) error {
 // that other topics accept only new ones. It also refuses timestamps far in the future, because
 // such a timestamp would push up the timestamps of all later messages in the shard.
 func (pub *publisher) checkRestored(m *wire.Restored, t *topics.Topic) error {
-	restoring := slices.ContainsFunc(t.Annotations, func(a topics.Annotation) bool { return a.Key == v1alpha1.AnnotationRestoring })
+	restoring := isRestoring(t)
 	switch {
 	case restoring && m == nil:
 		return wire.Errorf(wire.Busy, "topic %s is being restored from a backup: try again when the restore is complete", t.Name)

@@ -181,7 +181,7 @@ func (p *publish) Complete(r wire.Receipt, err error) {
 	c, out := p.c, p.out
 	p.Batch = nil
 	if err == nil {
-		out.BaseOffset = int64(r.Offset) // -1 if the batch is a duplicate and the original has expired
+		out.BaseOffset = int64(r.Offset)
 		if p.tracked {
 			c.firsts.stored(p.key, p.producer)
 		}

@@ -132,8 +132,8 @@ func (g *Replica) firstReceipts(results []topics.Result) {
 			continue
 		}
 		first, err := g.reader.At(topics.Stream{UID: r.UID, Partition: r.Partition}, r.Offset)
-		if errors.Is(err, topics.ErrNoBatch) {
-			r.NoOffset = true // the message has expired
+		if errors.Is(err, topics.ErrNoBatch) || err == nil && first.Span != nil && first.Span.Thinned {
+			r.NoOffset = true // the message has expired, or compaction has removed all or part of its batch
 			continue
 		}
 		if err != nil {
