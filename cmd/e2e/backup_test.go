@@ -3,7 +3,6 @@ package e2e
 import (
 	"bytes"
 	"fmt"
-	"net"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -11,16 +10,13 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
 // What Kafka clients have stored is restored whole, at about its size, with the offsets of their groups.
 func TestKafkaTopicsAreRestored(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, manifest{nodes: 1})
-	c.start()
-	brokers := net.JoinHostPort(c.host, strconv.Itoa(c.port["n1"]+v1alpha1.KafkaPortOffset))
+	c := startScratch(t, 1)
+	brokers := c.broker("n1")
 	produce := func(topic string, values [][]byte, options ...kgo.Opt) {
 		t.Helper()
 		cl, err := newFranz(brokers, append(options, kgo.ProducerBatchCompression(kgo.ZstdCompression()))...)

@@ -34,9 +34,6 @@ type bench struct {
 }
 
 func newBench(b *testing.B, wrap func(b *bench, node string) []string) *bench {
-	if testing.Short() {
-		b.Skip("it starts a real cluster")
-	}
 	m := &bench{cluster: newCluster(b, manifest{}), b: b, nodes: map[string]*exec.Cmd{}, size: measureBytes}
 	if wrap != nil {
 		m.wrap = func(node string) []string { return wrap(m, node) }
@@ -81,7 +78,7 @@ func (m *bench) ready(nodes ...string) {
 	defer ticker.Stop()
 	begin := clock.Mono()
 	for _, node := range nodes {
-		url := fmt.Sprintf("http://%s/readyz", net.JoinHostPort(m.host, strconv.Itoa(m.port[node]+200)))
+		url := m.nodeURL(node, "/readyz")
 		for !answersOK(url) {
 			if clock.Mono()-begin > time.Minute {
 				m.b.Fatalf("%s is not ready after a minute", node)

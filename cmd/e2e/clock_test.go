@@ -4,10 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -19,88 +15,51 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// byHand is a cluster whose nodes are started without a controller, so that each node can be given
+// skewed is a cluster whose nodes are started without a controller, so that each node can be given
 // its own skewed clock.
-type byHand struct {
+type skewed struct {
 	*cluster
-	clocks  map[string]string // each node's value of WIBER_TEST_CLOCK, which skews its clock
-	cmds    map[string]*exec.Cmd
-	started map[string]time.Time // when each node's process was started
-	began   time.Time            // when the first of the running nodes was started
+	clocks map[string]string // each node's value of WIBER_TEST_CLOCK, which skews its clock
+	began  time.Time         // when the first of the running nodes was started
 }
 
-// newByHand creates a cluster and starts its nodes.
-func newByHand(t *testing.T, clocks map[string]string) *byHand {
+// newSkewed creates a cluster and starts its nodes.
+func newSkewed(t *testing.T, clocks map[string]string) *skewed {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
-	h := &byHand{cluster: newCluster(t, manifest{}), clocks: clocks, cmds: map[string]*exec.Cmd{}, started: map[string]time.Time{}}
-	t.Cleanup(func() { h.end(h.names...) })
+	h := &skewed{cluster: newCluster(t, manifest{}), clocks: clocks}
 	h.begin(h.names...)
 	h.awaitNodes(h.names...)
 	return h
 }
 
-func (h *byHand) begin(nodes ...string) {
+// begin starts nodes while none is running.
+func (h *skewed) begin(nodes ...string) {
 	h.t.Helper()
-	if len(h.cmds) == 0 {
-		h.began = time.Now()
-	}
+	h.began = time.Now()
 	for _, node := range nodes {
-		out, err := os.OpenFile(h.output(node), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-		if err != nil {
-			h.t.Fatal(err)
-		}
-		defer out.Close()
-		cmd := h.command("node", "--id", node, "--config", "cluster.yaml", "--data-root", ".data")
-		cmd.Env = append(cmd.Env, "WIBER_TEST_CLOCK="+h.clocks[node])
-		cmd.Stdout, cmd.Stderr = out, out
-		h.started[node] = time.Now()
-		if err := cmd.Start(); err != nil {
-			h.t.Fatal(err)
-		}
-		h.cmds[node] = cmd
+		h.startWithClock(node, h.clocks[node])
 	}
 }
 
-func (h *byHand) output(node string) string { return filepath.Join(h.dir, node+".out") }
-
-func (h *byHand) said(node, text string) error {
-	out, err := os.ReadFile(h.output(node))
-	if err == nil && !strings.Contains(string(out), text) {
-		err = fmt.Errorf("%s has not said %q:\n%s", node, text, out)
+func (h *skewed) said(node, text string) error {
+	if out := h.read(node + ".log"); !strings.Contains(out, text) {
+		return fmt.Errorf("%s has not said %q:\n%s", node, text, out)
 	}
-	return err
+	return nil
 }
 
-func (h *byHand) kill(node string, sig syscall.Signal) {
+func (h *skewed) kill(node string, sig syscall.Signal) {
 	h.t.Helper()
-	if err := h.cmds[node].Process.Signal(sig); err != nil {
+	if err := h.byHand[node].Process.Signal(sig); err != nil {
 		h.t.Fatal(err)
 	}
 }
 
-// end kills nodes and waits until they have exited.
-func (h *byHand) end(nodes ...string) {
-	for _, node := range nodes {
-		if cmd := h.cmds[node]; cmd != nil {
-			_ = cmd.Process.Kill()
-			_ = cmd.Wait()
-			delete(h.cmds, node)
-		}
-	}
-}
-
-func (h *byHand) url(node, path string) string {
-	return fmt.Sprintf("http://%s%s", net.JoinHostPort(h.host, strconv.Itoa(h.port[node]+200)), path)
-}
-
-func (h *byHand) awaitNodes(nodes ...string) {
+func (h *skewed) awaitNodes(nodes ...string) {
 	h.t.Helper()
 	eventually(h.t, 60*time.Second, strings.Join(nodes, ", ")+" are ready", func() error {
 		for _, node := range nodes {
-			if err := getJSON(h.url(node, "/readyz"), new(any)); err != nil {
+			if err := getJSON(h.nodeURL(node, "/readyz"), new(any)); err != nil {
 				return err
 			}
 		}
@@ -112,20 +71,20 @@ func (h *byHand) awaitNodes(nodes ...string) {
 // started, plus the monotonic time that has passed since. It does not use the current wall clock,
 // which may jump, for example after a virtual machine was paused. Nodes do not follow such a jump
 // immediately.
-func (h *byHand) now() int64 { return h.began.Add(time.Since(h.began)).UnixMicro() }
+func (h *skewed) now() int64 { return h.began.Add(time.Since(h.began)).UnixMicro() }
 
 // clockOf reads the clock of a node. It also returns the values of h.now just before and just after
 // the request.
-func (h *byHand) clockOf(node string) (c nodestatus.Clock, before, after int64, err error) {
+func (h *skewed) clockOf(node string) (c nodestatus.Clock, before, after int64, err error) {
 	var status nodestatus.Status
 	before = h.now()
-	err = getJSON(h.url(node, "/v1/status"), &status)
+	err = getJSON(h.nodeURL(node, "/v1/status"), &status)
 	return status.Clock, before, h.now(), err
 }
 
 // publish publishes a message. It checks that the message's timestamp lies between the start and
 // the end of the call, with a tolerance of the timestamp's eps.
-func (h *byHand) publish(cl *client.Client, m client.Message) wire.Receipt {
+func (h *skewed) publish(cl *client.Client, m client.Message) wire.Receipt {
 	h.t.Helper()
 	before := h.now()
 	r, err := cl.Publish(context.Background(), m)
@@ -146,7 +105,7 @@ func (h *byHand) publish(cl *client.Client, m client.Message) wire.Receipt {
 
 // ledBy returns a topic whose leader is the given node. If necessary, it creates topics until there
 // is such a topic.
-func (h *byHand) ledBy(node string) string {
+func (h *skewed) ledBy(node string) string {
 	h.t.Helper()
 	topic := ""
 	next := 0
@@ -176,13 +135,12 @@ const ppm = 1_000_000
 // contact with the other nodes, its eps must grow at the maximum drift of 500 ppm.
 func TestClockOff(t *testing.T) {
 	// Not parallel: it has a limit for the uncertainty of the clocks.
-	h := newByHand(t, map[string]string{"n2": "+250ms,300ppm"})
+	h := newSkewed(t, map[string]string{"n2": "+250ms,300ppm"})
 	// n2's test clock starts to drift at some moment between the start of the process and the
 	// process's first output. The checks below use the start of the process as an estimate.
-	began := h.started["n2"]
-	words, err := os.Stat(h.output("n2"))
-	if err != nil || words.Size() == 0 {
-		t.Fatal("n2 has said nothing", err)
+	began := h.byHand["n2"].started
+	if h.read("n2.log") == "" {
+		t.Fatal("n2 has said nothing")
 	}
 	cl := h.client(client.Options{}, h.names...)
 
@@ -291,7 +249,7 @@ func TestClockOff(t *testing.T) {
 // cause an election.
 func TestStrobedClock(t *testing.T) {
 	// Not parallel: a starved leader would cause an election.
-	h := newByHand(t, map[string]string{"n2": "+0s,0ppm,strobe=3s@10Hz"})
+	h := newSkewed(t, map[string]string{"n2": "+0s,0ppm,strobe=3s@10Hz"})
 	if err := h.said("n2", "strobe=3s@10Hz"); err != nil {
 		t.Fatal(err)
 	}
@@ -352,14 +310,16 @@ func TestStrobedClock(t *testing.T) {
 // clock, which is ahead, no longer affects the timestamps.
 func TestTwoClocksThatDiffer(t *testing.T) {
 	t.Parallel()
-	h := newByHand(t, map[string]string{"n2": "+3s"})
+	h := newSkewed(t, map[string]string{"n2": "+3s"})
 	topic := h.ledBy("n2")
-	h.end(h.names...)
+	for _, p := range h.byHand {
+		p.end(syscall.SIGKILL)
+	}
 	h.begin("n1", "n2")
 	two := h.client(client.Options{}, "n1", "n2")
 	for _, node := range []string{"n1", "n2"} {
 		eventually(t, 30*time.Second, node+" is not ready because of the clocks", func() error {
-			err := getJSON(h.url(node, "/readyz"), new(any))
+			err := getJSON(h.nodeURL(node, "/readyz"), new(any))
 			if err == nil || !strings.Contains(err.Error(), "the clock is unsynchronised: a clock is more than 500 ms ahead") || strings.Contains(err.Error(), "no leader") {
 				return fmt.Errorf("it says %v", err)
 			}
@@ -384,7 +344,7 @@ func TestTwoClocksThatDiffer(t *testing.T) {
 		}
 		return err
 	})
-	h.begin("n3")
+	h.startWithClock("n3", "")
 	h.awaitNodes(h.names...)
 	eventually(t, 30*time.Second, "stamps are no longer ahead", func() error {
 		for _, node := range h.names {
@@ -409,7 +369,7 @@ func TestTwoClocksThatDiffer(t *testing.T) {
 // status" must print a warning, and restarting the nodes must correct the time.
 func TestClocksAgreeOnTheWrongTime(t *testing.T) {
 	t.Parallel()
-	h := newByHand(t, map[string]string{"n1": "-3h", "n2": "-3h", "n3": "-3h"})
+	h := newSkewed(t, map[string]string{"n1": "-3h", "n2": "-3h", "n3": "-3h"})
 	const behind = "Warning: the cluster's time is 3h0m0s behind this machine's clock. "
 	addresses := strings.Join(h.addresses(h.names...), ",")
 	if out, warning, err := h.try("time", "--nodes", addresses); err != nil || !strings.Contains(out, "synchronised") || !strings.HasPrefix(warning, behind) {

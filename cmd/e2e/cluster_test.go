@@ -2,16 +2,15 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"io/fs"
 	"net"
 	"net/http"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,12 +18,12 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/wiber/wiber/cmd/e2e/internal/browser"
 	"github.com/wiber/wiber/cmd/e2e/internal/patience"
+	"github.com/wiber/wiber/cmd/internal/scratch"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/controller/proc/proctest"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -47,7 +46,7 @@ func TestMain(m *testing.M) {
 
 func runTests(m *testing.M) int {
 	// The tests mostly wait, so Go's default of one test for each processor would leave the machine
-	// idle. The limit leaves port blocks for other packages. The flag -parallel still overrides this.
+	// idle. The flag -parallel still overrides this.
 	flag.Set("test.parallel", strconv.Itoa(min(max(2*runtime.GOMAXPROCS(0), 4), 12)))
 	// Closing an httptest.Server closes the idle connections of http.DefaultTransport, which can
 	// fail a request of another test.
@@ -75,18 +74,21 @@ func runTests(m *testing.M) int {
 	return m.Run()
 }
 
-// cluster is a cluster of real processes in its own folder.
+// cluster is a cluster with a folder for its files, in which commands run.
 type cluster struct {
 	t       testing.TB
 	dir     string
-	host    string
-	gateway int
-	port    map[string]int // each node's client port
-	names   []string
+	gateway int                          // the controller's port
+	node    map[string]v1alpha1.NodeSpec // the host and ports of each node, even if it is not declared
+	names   []string                     // the declared nodes
+	env     []string                     // further variables for commands
 
-	up *exec.Cmd // the running "wiberctl up", or nil
+	head       string // cluster.yaml up to the list of nodes
+	derived    bool   // see manifest.derivedPorts
+	nodeFields string // further fields for each node in cluster.yaml, each after a comma
 
-	embedded *wibertest.Cluster // set by startEmbedded
+	up     *exec.Cmd           // the controller that the test has started, or nil
+	byHand map[string]*process // the latest process of each node that the test has started
 
 	openFiles int // limit on open files per process (ulimit -n); 0 keeps the test's limit
 }
@@ -96,46 +98,23 @@ type manifest struct {
 	nodes int    // default: 3
 	host  string // default: 127.0.0.1
 	spec  string // additional lines of the spec, each indented by two spaces
+	// derivedPorts gives the nodes consecutive client ports, and leaves their other ports to the
+	// defaults. Only a few clusters on a machine can have such ports at the same time.
+	derivedPorts bool
 }
 
-// newCluster chooses free ports and writes cluster.yaml. It starts nothing. It skips the test in
-// -short mode.
+// newCluster reserves ports and writes cluster.yaml. It starts nothing. It skips the test in -short
+// mode.
 func newCluster(t testing.TB, m manifest) *cluster {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("it starts real processes")
-	}
-	if m.nodes == 0 {
-		m.nodes = 3
-	}
-	if m.host == "" {
-		m.host = "127.0.0.1"
-	}
-	// The odd folder name checks that paths with special characters work.
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "w [1] 100%d"), host: m.host, port: map[string]int{}}
-	if err := os.Mkdir(c.dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	base, held, err := freePorts(m.host, m.nodes)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { held.Close() })
-	c.gateway = base + 9
-	var b strings.Builder
-	b.WriteString("apiVersion: wiber.dev/v1alpha1\nkind: Cluster\nmetadata: {name: e2e}\nspec:\n")
-	b.WriteString(m.spec)
+	need(t)
+	c := clusterOf(t, reserveNodes(t, m))
+	c.head = "apiVersion: wiber.dev/v1alpha1\nkind: Cluster\nmetadata: {name: e2e}\nspec:\n" + m.spec
 	if !strings.Contains(m.spec, "backoff:") {
-		b.WriteString("  backoff: {initial: 1s, max: 2s}\n")
+		c.head += "  backoff: {initial: 1s, max: 2s}\n"
 	}
-	b.WriteString("  nodes:\n")
-	for i := range m.nodes {
-		name := fmt.Sprintf("n%d", i+1)
-		c.names = append(c.names, name)
-		c.port[name] = base + i
-		fmt.Fprintf(&b, "    - {id: %s, host: %s, port: %d}\n", name, m.host, base+i)
-	}
-	c.write("cluster.yaml", b.String())
+	c.derived = m.derivedPorts
+	c.declare(c.names...)
 	t.Cleanup(func() {
 		c.endAll()
 		if t.Failed() {
@@ -145,31 +124,107 @@ func newCluster(t testing.TB, m manifest) *cluster {
 	return c
 }
 
-// startEmbedded starts three nodes in the test's process, for tests that need neither a controller
-// nor signals. Commands use the nodes directly.
-func startEmbedded(t testing.TB, topics map[string]int) *cluster {
-	c := &cluster{t: t, dir: t.TempDir(), host: "127.0.0.1", port: map[string]int{}, names: []string{"n1", "n2", "n3"}}
-	c.embedded = wibertest.Start(t, wibertest.Options{Nodes: len(c.names), Topics: topics})
-	for i, addr := range c.embedded.Addresses() {
-		c.port[c.names[i]] = int(netip.MustParseAddrPort(addr).Port())
+// startScratch starts the cluster of "wiberctl run". It is for tests of clients, which need a
+// controller but neither its files nor its process.
+func startScratch(t testing.TB, nodes int) *cluster {
+	t.Helper()
+	need(t)
+	s, err := scratch.Start(t.Context(), scratch.Options{Replicas: nodes, Executable: wiberctl})
+	if err != nil {
+		t.Fatal(err)
 	}
-	port, hold, err := access.HoldPort() // so that no command finds another controller
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(s.Logs())
+		}
+		if err := s.Stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	c := clusterOf(t, s.Nodes)
+	c.gateway = portOf(s.API.Base)
+	return c
+}
+
+// startEmbedded starts three nodes in the test's process, for light tests that need neither a
+// controller nor signals. Commands use the nodes directly.
+func startEmbedded(t testing.TB, topics map[string]int) (*cluster, *wibertest.Cluster) {
+	w := wibertest.Start(t, wibertest.Options{Nodes: 3, Topics: topics})
+	var nodes []v1alpha1.NodeSpec
+	for i, addr := range w.Addresses() {
+		nodes = append(nodes, v1alpha1.NodeSpec{ID: fmt.Sprint("n", i+1), Host: v1alpha1.DefaultHost,
+			Port: portOf(addr), HTTPPort: portOf(w.URLs()[i]), KafkaPort: portOf(w.Brokers()[i])})
+	}
+	c := clusterOf(t, nodes)
+	c.env = []string{"WIBER_NODES=" + strings.Join(w.Addresses(), ",")}
+	return c, w
+}
+
+func clusterOf(t testing.TB, nodes []v1alpha1.NodeSpec) *cluster {
+	// The odd folder name checks that paths with special characters work.
+	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "w [1] 100%d"), gateway: holdPort(t), node: map[string]v1alpha1.NodeSpec{}, byHand: map[string]*process{}}
+	if err := os.Mkdir(c.dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range nodes {
+		c.names, c.node[n.ID] = append(c.names, n.ID), n
+	}
+	return c
+}
+
+// reserveNodes returns nodes whose ports are reserved until the test ends.
+func reserveNodes(t testing.TB, m manifest) []v1alpha1.NodeSpec {
+	t.Helper()
+	nodes, host := make([]v1alpha1.NodeSpec, cmp.Or(m.nodes, 3)), cmp.Or(m.host, v1alpha1.DefaultHost)
+	port := func(int) int { return holdPort(t) }
+	if m.derivedPorts {
+		base, held, err := proctest.FreePorts(host, len(nodes))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { held.Close() })
+		port = func(offset int) int { return base + offset }
+	}
+	for i := range nodes {
+		nodes[i] = v1alpha1.NodeSpec{ID: fmt.Sprint("n", i+1), Host: host, Port: port(i), PeerPort: port(i + 100), HTTPPort: port(i + 200), KafkaPort: port(i + 300)}
+	}
+	return nodes
+}
+
+// holdPort reserves a port until the test ends.
+func holdPort(t testing.TB) int {
+	t.Helper()
+	port, hold, err := access.HoldPort()
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { hold.Close() })
-	c.gateway = port
-	return c
+	return port
 }
 
-// freePorts reserves ports while no test starts a process. A new process holds all sockets of the
-// tests until it calls exec, so a port that was only probed could still be in use.
-func freePorts(host string, nodes int) (base int, held io.Closer, err error) {
-	if runtime.GOOS == "linux" { // on macOS, opening a socket takes this lock again
-		syscall.ForkLock.RLock()
-		defer syscall.ForkLock.RUnlock()
+// portOf returns the port at the end of an address or a URL.
+func portOf(addr string) int {
+	port, _ := strconv.Atoi(addr[strings.LastIndexByte(addr, ':')+1:])
+	return port
+}
+
+// declare makes names the cluster's nodes, and writes cluster.yaml with them.
+func (c *cluster) declare(names ...string) {
+	c.t.Helper()
+	text := c.head + "  nodes:\n"
+	for _, name := range names {
+		n := c.node[name]
+		text += fmt.Sprintf("    - {id: %s, host: %s, port: %d", name, n.Host, n.Port)
+		if !c.derived {
+			text += fmt.Sprintf(", peerPort: %d, httpPort: %d, kafkaPort: %d", n.PeerPort, n.HTTPPort, n.KafkaPort)
+		}
+		text += c.nodeFields + "}\n"
 	}
-	return proctest.FreePorts(host, nodes)
+	// A controller or a node may read the file at any time.
+	if err := os.Rename(c.write("cluster.new", text), filepath.Join(c.dir, "cluster.yaml")); err != nil {
+		c.t.Fatal(err)
+	}
+	c.names = names
 }
 
 // together runs subtests at the same time, and returns when all have ended. Use it for subtests that
@@ -180,6 +235,16 @@ func together(t *testing.T, subtests map[string]func(*testing.T)) {
 		running.Go(func() { t.Run(name, test) })
 	}
 	running.Wait()
+}
+
+// read returns a file in the cluster's folder.
+func (c *cluster) read(name string) string {
+	c.t.Helper()
+	b, err := os.ReadFile(filepath.Join(c.dir, name))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return string(b)
 }
 
 // write writes a file in the cluster's folder and returns its path.
@@ -202,9 +267,7 @@ func (c *cluster) commandContext(ctx context.Context, args ...string) *exec.Cmd 
 	cmd := exec.CommandContext(ctx, wiberctl, args...)
 	cmd.Dir = c.dir
 	cmd.Env = append(os.Environ(), "GATEWAY_PORT="+strconv.Itoa(c.gateway), "WIBER_CONFIG=", "WIBER_SERVER=", "WIBER_CLUSTER=", "NO_COLOR=1", "XDG_STATE_HOME="+os.DevNull)
-	if c.embedded != nil {
-		cmd.Env = append(cmd.Env, "WIBER_NODES="+strings.Join(c.embedded.Addresses(), ","))
-	}
+	cmd.Env = append(cmd.Env, c.env...)
 	return cmd
 }
 
@@ -227,93 +290,10 @@ func (c *cluster) try(args ...string) (stdout, stderr string, err error) {
 	return out.String(), errOut.String(), err
 }
 
-// start runs "wiberctl up" and returns when the cluster is ready.
-func (c *cluster) start(flags ...string) {
-	c.t.Helper()
-	c.launch(flags...)
-	c.awaitReady(c.names...)
-}
-
-// launch starts "wiberctl up" in the background, in its own process group.
-func (c *cluster) launch(flags ...string) {
-	c.t.Helper()
-	log, err := os.OpenFile(filepath.Join(c.dir, "up.log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer log.Close()
-	cmd := c.command(append([]string{"up", "-f", "cluster.yaml"}, flags...)...)
-	if c.openFiles > 0 {
-		cmd.Args = append([]string{"sh", "-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, c.openFiles), cmd.Path}, cmd.Args[1:]...)
-		cmd.Path = "/bin/sh"
-	}
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := cmd.Start(); err != nil {
-		c.t.Fatal(err)
-	}
-	c.up = cmd
-}
-
-// endAll kills all processes of the cluster.
-func (c *cluster) endAll() {
-	if c.up != nil {
-		c.up.Process.Kill()
-		c.up.Wait()
-		c.up = nil
-	}
-	for _, pid := range c.processes() {
-		syscall.Kill(pid, syscall.SIGCONT)
-		syscall.Kill(pid, syscall.SIGKILL)
-	}
-	eventually(c.t, 10*time.Second, "the processes of the cluster have ended", func() error {
-		if left := c.processes(); len(left) > 0 {
-			return fmt.Errorf("still alive: %v", left)
-		}
-		return nil
-	})
-}
-
-// processes returns the process ids of the cluster's controllers and nodes. It recognizes them by
-// the cluster's folder in their command lines.
-func (c *cluster) processes() []int {
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return nil
-	}
-	var pids []int
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil || pid == os.Getpid() {
-			continue
-		}
-		arguments, err := os.ReadFile(filepath.Join("/proc", e.Name(), "cmdline"))
-		if err == nil && strings.Contains(string(arguments), c.dir+string(filepath.Separator)) {
-			pids = append(pids, pid)
-		}
-	}
-	return pids
-}
-
-// showLogs prints the last part of each log. It is called after a test has failed.
-func (c *cluster) showLogs() {
-	logs, _ := fs.Glob(os.DirFS(c.dir), ".data/*/logs/*.log")
-	for _, path := range append(logs, "up.log") {
-		data, err := os.ReadFile(filepath.Join(c.dir, path))
-		if err != nil || len(data) == 0 {
-			continue
-		}
-		if len(data) > 4000 {
-			data = data[len(data)-4000:]
-		}
-		c.t.Logf("--- %s\n%s", path, data)
-	}
-}
-
 // nodes returns the controller's list of nodes.
 func (c *cluster) nodes() (map[string]v1alpha1.Node, error) {
 	var list v1alpha1.NodeList
-	if err := getJSON(fmt.Sprintf("http://127.0.0.1:%d/apis/wiber.dev/v1alpha1/nodes", c.gateway), &list); err != nil {
+	if err := getJSON(c.url("/apis/wiber.dev/v1alpha1/nodes"), &list); err != nil {
 		return nil, err
 	}
 	nodes := map[string]v1alpha1.Node{}
@@ -321,31 +301,6 @@ func (c *cluster) nodes() (map[string]v1alpha1.Node, error) {
 		nodes[n.Name] = n
 	}
 	return nodes, nil
-}
-
-// pid waits until a node has a process, and returns the process id.
-func (c *cluster) pid(node string) int {
-	c.t.Helper()
-	var pid int
-	eventually(c.t, 30*time.Second, node+" has a process", func() error {
-		nodes, err := c.nodes()
-		if err != nil {
-			return err
-		}
-		if pid = nodes[node].Status.PID; pid == 0 {
-			return errors.New("it has none")
-		}
-		return nil
-	})
-	return pid
-}
-
-// signal sends a signal to a node's process.
-func (c *cluster) signal(node string, sig syscall.Signal) {
-	c.t.Helper()
-	if err := syscall.Kill(c.pid(node), sig); err != nil && !errors.Is(err, syscall.ESRCH) {
-		c.t.Fatalf("signal %s: %v", node, err)
-	}
 }
 
 // awaitReady waits until the nodes are ready.
@@ -370,7 +325,7 @@ func (c *cluster) awaitReady(names ...string) {
 func (c *cluster) addresses(names ...string) []string {
 	var addresses []string
 	for _, name := range names {
-		addresses = append(addresses, net.JoinHostPort(c.host, strconv.Itoa(c.port[name])))
+		addresses = append(addresses, c.address(name, c.node[name].Port))
 	}
 	return addresses
 }
@@ -443,7 +398,17 @@ func (c *cluster) nodeStatus(node string) (status nodestatus.Status, err error) 
 }
 
 func (c *cluster) nodeURL(node, path string) string {
-	return "http://" + net.JoinHostPort(c.host, strconv.Itoa(c.port[node]+200)) + path
+	return "http://" + c.address(node, c.node[node].HTTPPort) + path
+}
+
+// url returns the URL of a path of the controller.
+func (c *cluster) url(path string) string { return fmt.Sprint("http://127.0.0.1:", c.gateway, path) }
+
+// broker returns a node's address for Kafka clients.
+func (c *cluster) broker(node string) string { return c.address(node, c.node[node].KafkaPort) }
+
+func (c *cluster) address(node string, port int) string {
+	return net.JoinHostPort(c.node[node].Host, strconv.Itoa(port))
 }
 
 var httpClient = &http.Client{Timeout: 5 * time.Second}

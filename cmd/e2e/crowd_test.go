@@ -26,13 +26,13 @@ func TestIdleConnectionsDoNotBlockOthers(t *testing.T) {
 	c.openFiles = 256
 	c.start()
 	pid := c.pid("n1")
-	port := c.port["n1"]
+	n := c.node["n1"]
 	// Pause the node while the clients connect, so that all connections are waiting at once when it
 	// resumes.
 	c.signal("n1", syscall.SIGSTOP)
-	for _, p := range []int{port, port + 100, port + 200, port + 300, c.gateway} {
+	for _, p := range []int{n.Port, n.PeerPort, n.HTTPPort, n.KafkaPort, c.gateway} {
 		for range 300 {
-			conn, err := net.DialTimeout("tcp", net.JoinHostPort(c.host, strconv.Itoa(p)), 10*time.Second)
+			conn, err := net.DialTimeout("tcp", c.address("n1", p), 10*time.Second)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -29,9 +29,7 @@ const slowDisk = 200 * time.Millisecond
 // needStrace skips a test if strace cannot inject faults into system calls.
 func needStrace(t *testing.T) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
+	need(t)
 	if _, err := exec.LookPath("strace"); err != nil {
 		t.Skip("NOT TESTED: strace is not installed, so that fsync cannot be delayed, failed or counted here")
 	}
@@ -126,8 +124,8 @@ func TestNoAcknowledgementBeforeTheSecondDisk(t *testing.T) {
 // A slow disk delays only the shards that its node leads. This one completes no write during the test.
 func TestSlowDiskDelaysOnlyItsShards(t *testing.T) {
 	t.Parallel()
-	c := startEmbedded(t, map[string]int{"orders": v1alpha1.DefaultShards})
-	c.embedded.Inject(v1alpha1.FaultSpec{Action: v1alpha1.FaultSlowDisk, Nodes: []string{"n1"}, Delay: v1alpha1.MaxFaultDuration})
+	c, nodes := startEmbedded(t, map[string]int{"orders": v1alpha1.DefaultShards})
+	nodes.Inject(v1alpha1.FaultSpec{Action: v1alpha1.FaultSlowDisk, Nodes: []string{"n1"}, Delay: v1alpha1.MaxFaultDuration})
 	partitions, err := c.topics()
 	// Every third shard prefers n1, and moves there if another node has won the first election.
 	partitions = slices.DeleteFunc(partitions, func(p wire.TopicLine) bool { return p.Leader == "n1" || (p.Shard+1)%3 == 0 })
@@ -201,7 +199,7 @@ func TestD3FailedSyncEndsTheNode(t *testing.T) {
 	c.awaitReady(c.names...)
 	c.awaitSettled()
 	for _, node := range c.names {
-		if n := len(c.messages(node, "eio")); n != 1001 {
+		if n := strings.Count(c.run("history", "eio", "--node", node, "--read", "local", "-o", "json"), "\n"); n != 1001 {
 			t.Errorf("%s holds %d messages of 1001", node, n)
 		}
 	}
@@ -218,18 +216,10 @@ func TestPublishersShareSyncs(t *testing.T) {
 	needStrace(t)
 	c := newCluster(t, manifest{})
 	const publishers, each = 64, 100
-	counts := map[string]string{}
-	var nodes []*exec.Cmd
 	for _, node := range c.names {
-		counts[node] = filepath.Join(c.dir, node+".count")
-		cmd := exec.Command("strace", "-f", "--seccomp-bpf", "-qq", "-c", "-o", counts[node], "-e", "trace=fdatasync",
-			wiberctl, "node", "--id", node, "--config", filepath.Join(c.dir, "cluster.yaml"), "--data-root", filepath.Join(c.dir, ".data"))
-		cmd.Dir = c.dir // where the nodes find their key
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		nodes = append(nodes, cmd)
+		cmd := c.nodeCommand(node, "--data-root", filepath.Join(c.dir, ".data"))
+		wrap(cmd, "strace", "-f", "--seccomp-bpf", "-qq", "-c", "-o", node+".count", "-e", "trace=fdatasync")
+		c.spawnNode(node, cmd)
 	}
 	cl := c.client(client.Options{}, c.names...)
 	publish := func(id string) {
@@ -251,18 +241,13 @@ func TestPublishersShareSyncs(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	for _, cmd := range nodes {
-		syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM)
+	for _, p := range c.byHand {
+		syscall.Kill(-p.Process.Pid, syscall.SIGTERM)
 	}
-	for _, cmd := range nodes {
-		cmd.Wait()
-	}
-	for _, node := range c.names {
-		report, err := os.ReadFile(counts[node])
-		if err != nil {
-			t.Fatal(err)
-		}
-		syncs := syncsIn(string(report))
+	for node, p := range c.byHand {
+		<-p.endc
+		report := c.read(node + ".count")
+		syncs := syncsIn(report)
 		perMessage := float64(syncs) / (publishers * each)
 		t.Logf("%s: %d fdatasync for %d messages, %.3f a message", node, syncs, publishers*each, perMessage)
 		if syncs == 0 || perMessage >= 0.25 {

@@ -75,7 +75,7 @@ func readPage(t *testing.T, name string) string {
 }
 
 // need skips the test in -short mode, or if one of the programs is not installed.
-func need(t *testing.T, programs ...string) {
+func need(t testing.TB, programs ...string) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("it starts real clusters")
@@ -158,8 +158,8 @@ func (c *cluster) bin() string {
 func (c *cluster) realPorts() *strings.Replacer {
 	ports := []string{"8080", fmt.Sprint(c.gateway)}
 	for i, node := range c.names {
-		ports = append(ports, fmt.Sprint(9101+i), fmt.Sprint(c.port[node]), fmt.Sprint(9301+i), fmt.Sprint(c.port[node]+200))
-		ports = append(ports, fmt.Sprint(9401+i), fmt.Sprint(c.port[node]+300))
+		n := c.node[node]
+		ports = append(ports, fmt.Sprint(9101+i), fmt.Sprint(n.Port), fmt.Sprint(9301+i), fmt.Sprint(n.HTTPPort), fmt.Sprint(9401+i), fmt.Sprint(n.KafkaPort))
 	}
 	return strings.NewReplacer(ports...)
 }
@@ -175,11 +175,10 @@ var startsCluster = regexp.MustCompile(`^(make run|wiberctl (up|apply|run) )`)
 // given example files, and replaces the documentation's ports with free ones. It starts a cluster
 // first, unless the first step does that.
 func runConsole(t *testing.T, steps []step, files map[string]string) {
-	need(t)
-	c := newCluster(t, manifest{})
+	c := newCluster(t, manifest{derivedPorts: true})
 	short := "nodes:\n"
 	for _, node := range c.names {
-		short += fmt.Sprintf("  - {id: %s, host: 127.0.0.1, port: %d}\n", node, c.port[node])
+		short += fmt.Sprintf("  - {id: %s, host: 127.0.0.1, port: %d}\n", node, c.node[node].Port)
 	}
 	c.write("cluster.yaml", short)
 	bin := c.bin()

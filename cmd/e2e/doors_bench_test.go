@@ -55,7 +55,7 @@ func BenchmarkMeasureDoors(b *testing.B) {
 			return err
 		}},
 		{"node_http_ms", post(node + "/topics/doors/messages")},
-		{"gateway_ms", post(fmt.Sprintf("http://127.0.0.1:%d/topics/doors/messages", c.gateway))},
+		{"gateway_ms", post(c.url("/topics/doors/messages"))},
 	}
 	result := sample{}
 	round := func(n int) (took [3][]float64) {
@@ -87,7 +87,7 @@ func BenchmarkMeasureLines(b *testing.B) {
 	c := newCluster(b, manifest{})
 	c.start()
 	describeMachine(b, b.TempDir())
-	url := fmt.Sprintf("http://127.0.0.1:%d/topics/lines/messages", c.gateway)
+	url := c.url("/topics/lines/messages")
 	line := `"` + strings.Repeat("x", measureBytes-2) + "\"\n"
 	rate := func(requests, lines int) float64 {
 		body := strings.Repeat(line, lines)

@@ -1,13 +1,9 @@
 package e2e
 
 import (
-	"bufio"
-	"encoding/json"
 	"fmt"
 	"os"
 	"strconv"
-	"strings"
-	"syscall"
 	"time"
 
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -29,26 +25,6 @@ func setting(name string, otherwise int) int {
 		panic(fmt.Sprintf("%s=%q is not a number", name, text))
 	}
 	return n
-}
-
-// killEverything kills all nodes and the controller at the same time, and returns the number of
-// processes.
-func (c *cluster) killEverything() int {
-	c.t.Helper()
-	pids := c.processes()
-	c.up.Process.Kill()
-	for _, pid := range pids {
-		syscall.Kill(pid, syscall.SIGKILL)
-	}
-	c.up.Wait()
-	c.up = nil
-	eventually(c.t, 10*time.Second, "everything is dead", func() error {
-		if left := c.processes(); len(left) > 0 {
-			return fmt.Errorf("still alive: %v", left)
-		}
-		return nil
-	})
-	return len(pids) + 1
 }
 
 // awaitSettled waits until all nodes have applied the same entries, and checks that the chain
@@ -79,44 +55,4 @@ func (c *cluster) awaitSettled() {
 		}
 		return nil
 	})
-}
-
-// stored is a message that was read back from a node.
-type stored struct {
-	Topic     string `json:"topic"`
-	Partition int    `json:"partition"`
-	Offset    uint64 `json:"offset"`
-	TS        uint64 `json:"ts"`
-	Eps       int64  `json:"eps"`
-	Lamport   uint64 `json:"lamport"`
-	ID        string `json:"id"`
-	Value     string `json:"value"`
-}
-
-// messages returns the messages of a partition on a node.
-func (c *cluster) messages(node, topic string) []stored {
-	c.t.Helper()
-	cmd := c.command("history", topic, "--node", node, "--read", "local", "-o", "json")
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	var problem strings.Builder
-	cmd.Stderr = &problem
-	if err := cmd.Start(); err != nil {
-		c.t.Fatal(err)
-	}
-	var messages []stored
-	decoder := json.NewDecoder(bufio.NewReader(out))
-	for decoder.More() {
-		var m stored
-		if err := decoder.Decode(&m); err != nil {
-			c.t.Fatalf("history %s of %s: %v", topic, node, err)
-		}
-		messages = append(messages, m)
-	}
-	if err := cmd.Wait(); err != nil {
-		c.t.Fatalf("history %s of %s: %v\n%s", topic, node, err, problem.String())
-	}
-	return messages
 }

@@ -2,8 +2,6 @@ package e2e
 
 import (
 	"context"
-	"net"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -16,9 +14,9 @@ import (
 // Each of the faults alone would fail one of the final publishes for ten minutes.
 func TestFaultsHealWhenTheControllerIsKilled(t *testing.T) {
 	t.Parallel()
-	s := newSupervisor(t, manifest{nodes: 3, spec: "  allowFaults: true\n"})
-	s.apply()
-	s.run("create", "topic", "orders")
+	c := newCluster(t, manifest{nodes: 3, spec: "  allowFaults: true\n"})
+	c.startAndApply()
+	c.run("create", "topic", "orders")
 	publish := func(cl *client.Client) error {
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
@@ -26,26 +24,26 @@ func TestFaultsHealWhenTheControllerIsKilled(t *testing.T) {
 		return err
 	}
 	var clients []*client.Client
-	for _, name := range s.names {
-		clients = append(clients, s.client(client.Options{}, name))
+	for _, name := range c.names {
+		clients = append(clients, c.client(client.Options{}, name))
 	}
 	for _, fault := range []string{
 		"drop-response", "delay-response --delay 10m", "kafka-error --error NOT_ENOUGH_REPLICAS",
 		"full-disk n1 n2 n3", "slow-disk n1 n2 n3 --delay 10m", "delay n2 --delay 10m", "partition n1", "pause n3",
 	} {
-		s.run(strings.Fields("create fault --for 10m " + fault)...)
+		c.run(strings.Fields("create fault --for 10m " + fault)...)
 	}
 	if publish(clients[0]) == nil {
 		t.Fatal("the faults have no effect")
 	}
 
-	s.kill()
+	c.killController()
 	killed := time.Now()
 	for i, cl := range clients {
-		eventually(t, time.Minute, "a publish through "+s.names[i]+" succeeds", func() error { return publish(cl) })
+		eventually(t, time.Minute, "a publish through "+c.names[i]+" succeeds", func() error { return publish(cl) })
 	}
 	t.Logf("all nodes accept publishes %v after the controller was killed", time.Since(killed).Round(10*time.Millisecond))
-	producer, err := newFranz(net.JoinHostPort(s.host, strconv.Itoa(s.port["n1"]+300)))
+	producer, err := newFranz(c.broker("n1"))
 	if err != nil {
 		t.Fatal(err)
 	}

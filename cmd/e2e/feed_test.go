@@ -45,16 +45,20 @@ func (c *cluster) startFeeds(feeds ...*feed) {
 		c.run("apply", "-f", c.write("topic.yaml", fmt.Sprintf(
 			"apiVersion: wiber.dev/v1alpha1\nkind: Topic\nmetadata: {name: %s}\nspec: {retention: %s}\n", f.topic, encode(f.retention))))
 		first := c.names[i%len(c.names)]
-		cl := c.client(client.Options{Deadline: busy * time.Minute, WindowMessages: 256}, append([]string{first}, c.others(first)...)...)
-		var ctx context.Context
-		ctx, f.cancel = context.WithCancel(c.t.Context())
-		c.t.Cleanup(f.stop)
-		f.wg.Go(func() {
-			if err := f.run(ctx, c, cl); err != nil && c.t.Context().Err() == nil {
-				c.t.Errorf("publish to %s: %v", f.topic, err)
-			}
-		})
+		f.start(c, c.client(client.Options{Deadline: busy * time.Minute, WindowMessages: 256}, append([]string{first}, c.others(first)...)...))
 	}
+}
+
+// start publishes with a client until the feed is stopped or the test ends.
+func (f *feed) start(c *cluster, cl *client.Client) {
+	var ctx context.Context
+	ctx, f.cancel = context.WithCancel(c.t.Context())
+	c.t.Cleanup(f.stop)
+	f.wg.Go(func() {
+		if err := f.run(ctx, c, cl); err != nil && c.t.Context().Err() == nil {
+			c.t.Errorf("publish to %s: %v", f.topic, err)
+		}
+	})
 }
 
 func (f *feed) run(ctx context.Context, c *cluster, cl *client.Client) error {

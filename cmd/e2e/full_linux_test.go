@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -23,23 +22,10 @@ import (
 // catches up by itself when a topic is deleted, or when the disk is enlarged.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts real nodes")
-	}
 	c := newCluster(t, smallSegments)
 	small := mountSmall(t, "size=24m")
 	for node, root := range map[string]string{"n1": filepath.Join(c.dir, ".data"), "n2": filepath.Join(c.dir, ".data"), "n3": small} {
-		cmd, out := c.command("node", "--id", node, "--config", filepath.Join(c.dir, "cluster.yaml"), "--data-root", root), new(bytes.Buffer)
-		cmd.Stdout, cmd.Stderr = out, out
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			cmd.Process.Kill()
-			if cmd.Wait(); t.Failed() {
-				t.Logf("%s:\n%s", node, out)
-			}
-		})
+		c.startByHand(node, "--data-root", root)
 	}
 	c.awaitSettled()
 	nodes := "--nodes=" + strings.Join(c.addresses(c.names...), ",")
@@ -88,9 +74,6 @@ func TestFullDisk(t *testing.T) {
 // recover when the topic's retention is lowered or the topic is deleted.
 func TestNodesRecoverFromASharedFullDisk(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts real nodes")
-	}
 	c := newClusterOn(t, "size=100m", smallSegments)
 	retention := c.write("topic.yaml", "apiVersion: wiber.dev/v1alpha1\nkind: Topic\nmetadata:\n  name: first\nspec:\n  retention:\n    messages: 1\n")
 	c.run("apply", "-f", "cluster.yaml", "--wait")
@@ -129,14 +112,11 @@ func TestNodesRecoverFromASharedFullDisk(t *testing.T) {
 // mounts with the given options.
 func newClusterOn(t *testing.T, options string, m manifest) *cluster {
 	t.Helper()
+	need(t)
 	small := mountSmall(t, options)
 	c := newCluster(t, m)
-	text, err := os.ReadFile(filepath.Join(c.dir, "cluster.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	c.dir = small
-	c.write("cluster.yaml", string(text))
+	c.declare(c.names...)
 	t.Cleanup(c.endAll) // the processes must end before the file system is unmounted
 	return c
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -15,15 +14,11 @@ import (
 // killed, the acknowledgements stop for less than 3 s.
 func TestLeaderKillStopsAPublisherForLessThan3s(t *testing.T) {
 	// Not parallel: it has a time limit.
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
 	c := newCluster(t, manifest{})
 	c.start()
-	c.run("pub", "ticks", "first")
 	var gaps []time.Duration
-	for range gapRuns {
-		gaps = append(gaps, c.leaderKillGap("ticks"))
+	for i := range gapRuns {
+		gaps = append(gaps, c.leaderKillGap(fmt.Sprint("ticks", i)))
 		c.awaitReady(c.names...)
 	}
 	median, longest := medianAndMax(gaps)
@@ -37,62 +32,19 @@ func TestLeaderKillStopsAPublisherForLessThan3s(t *testing.T) {
 // longest time without a receipt.
 func (c *cluster) leaderKillGap(topic string) time.Duration {
 	c.t.Helper()
-	leader := c.leader(topic)
-	survivor := c.others(leader)[0]
-	cl, err := client.New(client.Options{Nodes: c.addresses(survivor), Clock: clock})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer cl.Close()
-	producer, err := cl.Producer(client.ProducerOptions{})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer producer.Close()
-
-	receiptc := make(chan time.Duration, 1<<20)
-	ctx, stop := context.WithCancel(context.Background())
-	endc := make(chan struct{})
-	go func() {
-		defer close(endc)
-		ticker := clock.NewTicker(5 * time.Millisecond)
-		defer ticker.Stop()
-		for n := 0; ctx.Err() == nil; n++ {
-			err := producer.Send(context.Background(), client.Message{Topic: topic, Value: strconv.AppendInt(nil, int64(n), 10)}, func(r client.Result) {
-				if r.Err != nil {
-					c.t.Errorf("message %d: %v", r.N, r.Err)
-					return
-				}
-				receiptc <- clock.Mono()
-			})
-			if err != nil {
-				return
-			}
-			<-ticker.C()
-		}
-	}()
-	await := func(n int) {
-		eventually(c.t, 30*time.Second, "receipts come", func() error {
-			if len(receiptc) < n {
-				return fmt.Errorf("%d of %d", len(receiptc), n)
-			}
-			return nil
-		})
-	}
-	await(100)
+	c.run("create", "topic", topic)
+	leader, f := c.leader(topic), &feed{topic: topic, size: 8, burst: 1, every: 5 * time.Millisecond}
+	f.start(c, c.roamingClient(client.Options{}, c.others(leader)[0]))
+	c.awaitBytes(f, f.size)
+	measuring, stop := context.WithCancel(c.t.Context())
+	gapc := make(chan time.Duration, 1)
+	go func() { gapc <- f.longestGap(measuring.Done()) }()
+	c.awaitBytes(f, 100*f.size)
 	c.run("kill", leader)
-	await(len(receiptc) + 200)
+	c.awaitBytes(f, 200*f.size)
+	f.stop()
 	stop()
-	<-endc
-	if err := producer.Flush(context.Background()); err != nil {
-		c.t.Error(err)
-	}
-	longest, last := time.Duration(0), <-receiptc
-	for len(receiptc) > 0 {
-		at := <-receiptc
-		longest, last = max(longest, at-last), at
-	}
-	return longest
+	return <-gapc
 }
 
 func medianAndMax(values []time.Duration) (median, longest time.Duration) {

@@ -35,7 +35,7 @@ func (c *cluster) post(path, value string) (r httpReceipt, tries int) {
 	c.t.Helper()
 	eventually(c.t, 60*time.Second, "a publish is acknowledged", func() error {
 		tries++
-		resp, err := http.Post(fmt.Sprintf("http://127.0.0.1:%d%s", c.gateway, path), "text/plain", strings.NewReader(value))
+		resp, err := http.Post(c.url(path), "text/plain", strings.NewReader(value))
 		if err != nil {
 			return err
 		}
@@ -57,9 +57,6 @@ func (c *cluster) post(path, value string) (r httpReceipt, tries int) {
 // Reading the topic's history page by page gives the same result.
 func TestGatewayStreamContinuesAfterNodeFailure(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
 	c := newCluster(t, manifest{})
 	c.start()
 	const messages = 90
@@ -123,7 +120,7 @@ func TestGatewayStreamContinuesAfterNodeFailure(t *testing.T) {
 			Next     uint64
 		}
 		eventually(t, 30*time.Second, "a page is read", func() error {
-			return getJSON(fmt.Sprintf("http://127.0.0.1:%d/topics/live/messages?limit=40&from=%d&read=linearizable", c.gateway, next), &page)
+			return getJSON(c.url(fmt.Sprint("/topics/live/messages?limit=40&read=linearizable&from=", next)), &page)
 		})
 		if len(page.Messages) == 0 {
 			break
@@ -143,7 +140,7 @@ func TestGatewayStreamContinuesAfterNodeFailure(t *testing.T) {
 	eventually(t, 30*time.Second, "the controller lists the topics as n2 does", func() error { // retry, because either list may be out of date
 		var lists [2]json.RawMessage
 		for i, path := range []string{"/topics", "/nodes/n2/topics"} {
-			if err := getJSON(fmt.Sprintf("http://127.0.0.1:%d%s", c.gateway, path), &lists[i]); err != nil {
+			if err := getJSON(c.url(path), &lists[i]); err != nil {
 				return err
 			}
 		}
@@ -159,12 +156,9 @@ func TestGatewayStreamContinuesAfterNodeFailure(t *testing.T) {
 // requests on the other nodes, and every publish is acknowledged.
 func TestGatewayRetriesOnOtherNodes(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
 	c := newCluster(t, manifest{spec: mayHang})
 	c.start()
-	url := fmt.Sprintf("http://127.0.0.1:%d/topics/plain/messages", c.gateway)
+	url := c.url("/topics/plain/messages")
 	var done atomic.Bool
 	var publishing sync.WaitGroup
 	var acked atomic.Int64
@@ -213,7 +207,7 @@ func TestGatewayRetriesOnOtherNodes(t *testing.T) {
 func (c *cluster) linesAndEventsSurviveNodeFailures(t *testing.T) {
 	c.awaitReady(c.names...)
 	const requests, lines = 9, 300
-	url := fmt.Sprintf("http://127.0.0.1:%d/topics/lines/", c.gateway)
+	url := c.url("/topics/lines/")
 	last, got := "0:", 0
 	follow := func(until int) {
 		ctx, leave := context.WithTimeout(t.Context(), busy*60*time.Second)

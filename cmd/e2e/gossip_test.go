@@ -3,22 +3,18 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
-	"net"
 	"slices"
-	"strconv"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
-	"github.com/wiber/wiber/topics/nodestatus"
 )
 
 // gossip reads a node's /v1/status, and returns the gossip state (such as "alive" or "suspect")
 // that this node reports for each of the other nodes.
 func (c *cluster) gossip(node string) (map[string]string, error) {
-	var status nodestatus.Status
-	err := getJSON(fmt.Sprintf("http://%s/v1/status", net.JoinHostPort(c.host, strconv.Itoa(c.port[node]+200))), &status)
+	status, err := c.nodeStatus(node)
 	states := map[string]string{}
 	for _, g := range status.Gossip {
 		states[g.Node] = g.State
@@ -52,12 +48,8 @@ func (c *cluster) awaitGossip(limit time.Duration, node string, want ...string) 
 // resumes.
 func TestPausedProcessIsSuspect(t *testing.T) {
 	// Not parallel: it has time limits.
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
 	c := newCluster(t, manifest{spec: mayHang})
 	c.start()
-	c.awaitReady(c.names...)
 	for _, n := range c.names {
 		c.awaitGossip(30*time.Second, n, "alive")
 	}

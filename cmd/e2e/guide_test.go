@@ -5,13 +5,13 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -32,8 +32,7 @@ func TestGuideReaders(t *testing.T) {
 		t.Run(program, func(t *testing.T) {
 			t.Parallel()
 			need(t, program)
-			c := newCluster(t, manifest{nodes: 1})
-			c.start()
+			c := startScratch(t, 1)
 			bin := c.bin()
 			c.readThrough(unreliable(t, c.gateway))
 			if _, err := c.shell("seq 500 | wiberctl pub numbers - -q", bin); err != nil {
@@ -72,8 +71,7 @@ func TestGuideReaders(t *testing.T) {
 func TestGuideWorkers(t *testing.T) {
 	t.Parallel()
 	need(t, "python3")
-	c := newCluster(t, manifest{nodes: 1})
-	c.start()
+	c := startScratch(t, 1)
 	bin := c.bin()
 	c.readThrough(unreliable(t, c.gateway))
 	if _, err := c.shell("wiberctl create topic jobs --partitions 2 && seq 200 | wiberctl pub jobs - -q", bin); err != nil {
@@ -187,8 +185,7 @@ func unreliable(t *testing.T, gateway int) (addr string) {
 func TestGuideGo(t *testing.T) {
 	t.Parallel()
 	need(t)
-	c := newCluster(t, manifest{})
-	c.start()
+	c, _ := startEmbedded(t, nil)
 	program := filepath.Join(t.TempDir(), "main.go")
 	if err := os.WriteFile(program, []byte(c.realPorts().Replace(clientPrograms(t)["main.go"])), 0o644); err != nil {
 		t.Fatal(err)
@@ -210,15 +207,15 @@ func TestGuideMachines(t *testing.T) {
 	if len(blocks) != 3 {
 		t.Fatalf("the section has %d blocks: a key, nodes and clients are expected", len(blocks))
 	}
-	c := newCluster(t, manifest{})
+	c := newCluster(t, manifest{derivedPorts: true})
 	bin := c.bin()
 	var places []string // pairs of an address on the page and the local address that replaces it
 	for i, node := range c.names {
 		host := fmt.Sprintf("10.0.0.%d", i+1)
 		places = append(places,
-			host+", port: 9101", fmt.Sprintf("127.0.0.1, port: %d", c.port[node]),
-			host+":9101", fmt.Sprintf("127.0.0.1:%d", c.port[node]),
-			host+":9301", fmt.Sprintf("127.0.0.1:%d", c.port[node]+200))
+			host+", port: 9101", fmt.Sprintf("127.0.0.1, port: %d", c.node[node].Port),
+			host+":9101", fmt.Sprintf("127.0.0.1:%d", c.node[node].Port),
+			host+":9301", fmt.Sprintf("127.0.0.1:%d", c.node[node].HTTPPort))
 	}
 	here := strings.NewReplacer(places...)
 	c.write("machines.yaml", here.Replace(files["machines.yaml"]))
@@ -227,15 +224,8 @@ func TestGuideMachines(t *testing.T) {
 	}
 	for line := range strings.Lines(blocks[1][1]) {
 		command, _, _ := strings.Cut(line, "#")
-		node := c.command(strings.Fields(command)[1:]...)
-		node.Stdout, node.Stderr = io.Discard, io.Discard
-		if err := node.Start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			node.Process.Kill()
-			node.Wait()
-		})
+		args := strings.Fields(command)[1:]
+		c.spawnNode(args[slices.Index(args, "--id")+1], c.command(args...))
 	}
 	out, err := c.shell("set -e\n"+here.Replace(blocks[2][1]), bin)
 	if err != nil || !strings.Contains(out, "| hello from another machine\n") || !strings.Contains(out, `"spec":{"partitions":3`) {

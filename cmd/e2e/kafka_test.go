@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -69,7 +67,7 @@ type kafkaCluster struct {
 func (c *cluster) forKafka(t *testing.T, clients []kafkaClient) *kafkaCluster {
 	var brokers []string
 	for _, node := range c.names {
-		brokers = append(brokers, fmt.Sprintf("%s:%d", c.host, c.port[node]+300))
+		brokers = append(brokers, c.broker(node))
 	}
 	k := &kafkaCluster{cluster: *c, ctx: limited(t), brokers: strings.Join(brokers, ","), clients: clients}
 	k.t = t
@@ -201,7 +199,7 @@ func testSameMessagesInEveryProtocol(t *testing.T, c *kafkaCluster) {
 		Created        int64
 	}
 	c.createTopic("mixed", 1)
-	url := fmt.Sprintf("http://127.0.0.1:%d/topics/mixed/messages", c.gateway)
+	url := c.url("/topics/mixed/messages")
 	var want []message
 	add := func(name string) message {
 		m := message{Offset: len(want), Key: "key-" + name, ID: "id-" + name, Value: name + compressible}
@@ -268,9 +266,9 @@ func testKadm(t *testing.T, c *kafkaCluster) {
 	if _, err := admin.CreateTopic(ctx, 1, 3, nil, name); !errors.Is(err, kerr.TopicAlreadyExists) {
 		t.Errorf("creating a topic again: %v", err)
 	}
-	compacted, err := admin.CreateTopic(ctx, 1, 3, map[string]*string{"cleanup.policy": new("compact")}, "compacted")
-	if !errors.Is(err, kerr.InvalidConfig) || !strings.Contains(compacted.ErrMessage, "cleanup.policy=compact is not supported") {
-		t.Errorf("creating a compacted topic: %v: %s", err, compacted.ErrMessage)
+	appended, err := admin.CreateTopic(ctx, 1, 3, map[string]*string{"message.timestamp.type": new("LogAppendTime")}, "appended")
+	if !errors.Is(err, kerr.InvalidConfig) || !strings.Contains(appended.ErrMessage, "message.timestamp.type=LogAppendTime is not supported") {
+		t.Errorf("creating a topic with an unsupported setting: %v: %s", err, appended.ErrMessage)
 	}
 	grown, err := admin.UpdatePartitions(ctx, 2, name)
 	c.check(err, grown.Error())
@@ -460,14 +458,10 @@ func TestKafkaPortAndAdvertisedAddress(t *testing.T) {
 	t.Parallel()
 	need(t, "kcat")
 	c := newCluster(t, manifest{nodes: 1})
-	port := c.port["n1"] + 305
-	address := fmt.Sprint("127.0.0.1:", port)
+	address := c.broker("n1")
 	advertised, forwarded := forwardPort(t, address)
-	text, err := os.ReadFile(filepath.Join(c.dir, "cluster.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.write("cluster.yaml", strings.Replace(string(text), "id: n1,", fmt.Sprintf("id: n1, kafkaPort: %d, kafkaAdvertise: %q,", port, advertised), 1))
+	c.nodeFields = fmt.Sprintf(", kafkaAdvertise: %q", advertised)
+	c.declare("n1")
 	c.start()
 	if out := c.run("status"); !strings.Contains(out, "Kafka bootstrap servers: "+advertised+"\n") {
 		t.Errorf("status prints\n%s", out)

@@ -83,12 +83,7 @@ func (c *kafkaCluster) killAndAwait(names ...string) {
 		c.check(syscall.Kill(pid, syscall.SIGKILL))
 	}
 	for name, pid := range pids {
-		eventually(c.t, 30*time.Second, name+" has restarted", func() error {
-			if c.pid(name) == pid {
-				return fmt.Errorf("it still has pid %d", pid)
-			}
-			return nil
-		})
+		c.awaitRestart(name, pid)
 	}
 	c.awaitReady(c.names...)
 }

@@ -2,8 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -14,13 +12,10 @@ func TestKafkaInternalPortAndSCRAM(t *testing.T) {
 	t.Parallel()
 	need(t, "kcat")
 	c := newCluster(t, manifest{nodes: 1})
-	outside, inside := c.port["n1"]+300, c.port["n1"]+305
-	advertised, forwarded := forwardPort(t, fmt.Sprint("127.0.0.1:", outside))
-	text, err := os.ReadFile(filepath.Join(c.dir, "cluster.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.write("cluster.yaml", strings.Replace(string(text), "id: n1,", fmt.Sprintf("id: n1, kafkaInternalPort: %d, kafkaAdvertise: %q,", inside, advertised), 1))
+	outside, inside := c.node["n1"].KafkaPort, holdPort(t)
+	advertised, forwarded := forwardPort(t, c.broker("n1"))
+	c.nodeFields = fmt.Sprintf(", kafkaInternalPort: %d, kafkaAdvertise: %q", inside, advertised)
+	c.declare("n1")
 	c.start()
 	password := strings.TrimSpace(c.run("password", "admin"))
 	for _, x := range []struct {

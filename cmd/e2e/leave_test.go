@@ -20,9 +20,6 @@ import (
 // the test could pass just because a node exits when that period ends.
 func TestNodesAskBeforeTheyLeave(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
 	c := newCluster(t, manifest{spec: mayHang + "  terminationGracePeriod: 10m\n"})
 	c.start()
 	cl := c.client(client.Options{}, c.names...)
@@ -111,16 +108,4 @@ func (c *cluster) waitsFor(node, other string) error {
 		err = fmt.Errorf("%s reports %+v", node, status.Process)
 	}
 	return err
-}
-
-// awaitRestart waits until a node is ready in a process other than pid.
-func (c *cluster) awaitRestart(node string, pid int) {
-	c.t.Helper()
-	eventually(c.t, 60*time.Second, node+" has restarted", func() error {
-		if c.pid(node) == pid {
-			return fmt.Errorf("it still has pid %d", pid)
-		}
-		return nil
-	})
-	c.awaitReady(node)
 }

@@ -22,9 +22,7 @@ import (
 // the topic three times. Afterwards every node has all lines, unchanged.
 func TestSeqSurvivesThreeKills(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts real clusters")
-	}
+	need(t)
 	path := filepath.Join(t.TempDir(), "input")
 	write(t, path, func(w *bufio.Writer) {
 		for i := 1; i <= 200_000; i++ {
@@ -40,9 +38,7 @@ func TestSeqSurvivesThreeKills(t *testing.T) {
 // some contain invalid UTF-8, carriage returns or other control characters.
 func TestOddLinesSurviveThreeKills(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts real clusters")
-	}
+	need(t)
 	random := rand.New(rand.NewPCG(7, 7))
 	path := filepath.Join(t.TempDir(), "input")
 	write(t, path, func(w *bufio.Writer) {

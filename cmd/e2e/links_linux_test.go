@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -24,28 +25,19 @@ import (
 type separated struct {
 	*cluster
 	prefix string // the common prefix of the names of the cluster's network namespaces
-	cmds   map[string]*exec.Cmd
 }
 
 // newSeparated creates the namespaces and starts the nodes. It skips the test if this process is
 // not allowed to create network namespaces.
 func newSeparated(t *testing.T) *separated {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
-	s := &separated{newCluster(t, manifest{}), fmt.Sprintf("wiber-%d-", os.Getpid()), map[string]*exec.Cmd{}}
+	s := &separated{newCluster(t, manifest{}), fmt.Sprintf("wiber-%d-", os.Getpid())}
 	if out, err := exec.Command("ip", "netns", "add", s.prefix+"router").CombinedOutput(); err != nil {
 		t.Skipf("NOT TESTED: network namespaces need root and the ip command: %v %s", err, out)
 	}
 	t.Cleanup(func() { s.ip("netns", "del", s.prefix+"router") })
 	router := s.prefix + "router"
 	s.ip("netns", "exec", router, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
-	file, err := os.ReadFile(filepath.Join(s.dir, "cluster.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	config := string(file)
 	for _, node := range s.names {
 		ns, subnet := s.prefix+node, strings.TrimSuffix(address(node), ".1")
 		s.ip("netns", "add", ns)
@@ -57,15 +49,16 @@ func newSeparated(t *testing.T) *separated {
 		s.ip("-n", ns, "link", "set", "eth0", "up")
 		s.ip("-n", ns, "link", "set", "lo", "up")
 		s.ip("-n", ns, "route", "add", "default", "via", subnet+".254")
-		config = strings.Replace(config, "id: "+node+", host: 127.0.0.1", "id: "+node+", host: "+address(node), 1)
+		n := s.node[node]
+		n.Host = address(node)
+		s.node[node] = n
 	}
-	s.write("cluster.yaml", config)
+	s.declare(s.names...)
 	if err := os.WriteFile(filepath.Join(s.dir, "wiber.key"), []byte(strings.Repeat("01", 32)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, node := range s.names {
 		s.begin(node)
-		t.Cleanup(func() { s.kill(node) })
 	}
 	for _, node := range s.names {
 		eventually(t, 30*time.Second, node+" is ready", func() error { return s.ready(node) })
@@ -73,19 +66,12 @@ func newSeparated(t *testing.T) *separated {
 	return s
 }
 
-// begin starts a node in its network namespace. The node writes its log to its own folder.
+// begin starts a node in its network namespace.
 func (s *separated) begin(node string) {
 	s.t.Helper()
-	cmd := s.command("node", "--id", node, "--config", "cluster.yaml", "--data-root", ".data", "--key-file", "wiber.key")
-	if err := s.in(node, cmd.Start); err != nil {
-		s.t.Fatal(err)
-	}
-	s.cmds[node] = cmd
-}
-
-func (s *separated) kill(node string) {
-	s.cmds[node].Process.Kill()
-	s.cmds[node].Wait()
+	cmd := s.nodeCommand(node, "--data-root", ".data", "--key-file", "wiber.key")
+	wrap(cmd, "ip", "netns", "exec", s.prefix+node)
+	s.spawnNode(node, cmd)
 }
 
 // address returns the IP address of a node such as n1. Each node is in a different subnet.
@@ -131,7 +117,7 @@ func (s *separated) get(node, path string, v any) error {
 	dial := s.dialer(node)
 	c := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return dial(ctx, addr) }}}
-	return getJSONBy(&c, fmt.Sprintf("http://127.0.0.1:%d%s", s.port[node]+200, path), v)
+	return getJSONBy(&c, fmt.Sprintf("http://127.0.0.1:%d%s", s.node[node].HTTPPort, path), v)
 }
 
 func (s *separated) ready(node string) error { return s.get(node, "/readyz", new(any)) }
@@ -175,7 +161,7 @@ type served struct{ ready, publish, read longest }
 // succeed, including retries.
 func (s *separated) serve(ctx context.Context, wg *sync.WaitGroup, node string) *served {
 	got := new(served)
-	c, err := client.New(client.Options{Nodes: []string{fmt.Sprintf("127.0.0.1:%d", s.port[node])}, Dial: s.dialer(node), Clock: clock, Deadline: 2 * time.Minute})
+	c, err := client.New(client.Options{Nodes: []string{fmt.Sprintf("127.0.0.1:%d", s.node[node].Port)}, Dial: s.dialer(node), Clock: clock, Deadline: 2 * time.Minute})
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -238,7 +224,7 @@ func TestOneBrokenLinkOfThree(t *testing.T) {
 			t.Errorf("%s did not serve for %v", node, worst)
 		}
 	}
-	s.kill("n2")
+	s.byHand["n2"].end(syscall.SIGKILL)
 	s.begin("n2")
 	eventually(t, 10*time.Second, "n2 is ready after a restart", func() error { return s.ready("n2") })
 	healed := clock.Mono()

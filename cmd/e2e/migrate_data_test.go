@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -219,11 +220,7 @@ func (c *metaDBCluster) recordAnswers(node string) {
 // startNodes starts nodes without a controller, and waits until they accept connections.
 func (c *metaDBCluster) startNodes(names ...string) {
 	for _, name := range names {
-		cmd := c.command("node", "--id", name, "--config", filepath.Join(c.dir, "cluster.yaml"))
-		if err := cmd.Start(); err != nil {
-			c.t.Fatal(err)
-		}
-		c.running[name] = cmd
+		c.spawnNode(name, c.command("node", "--id", name, "--config", filepath.Join(c.dir, "cluster.yaml")))
 	}
 	for _, name := range names {
 		eventually(c.t, 30*time.Second, name+" is ready", func() error {
@@ -238,7 +235,6 @@ func (c *metaDBCluster) startNodes(names ...string) {
 
 func (c *metaDBCluster) killNodes(names ...string) {
 	for _, name := range names {
-		c.running[name].Process.Kill()
-		c.running[name].Wait()
+		c.byHand[name].end(syscall.SIGKILL)
 	}
 }

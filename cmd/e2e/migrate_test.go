@@ -35,9 +35,6 @@ const metaDBArchive = "../internal/migrate/testdata/21388d6d.zip"
 // of the archive. The old controller's file gets the cluster's ports and data root.
 func withMetaDBData(t *testing.T) (c *cluster, answers string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	t.Parallel()
 	c = newCluster(t, manifest{})
 	z, err := zip.OpenReader(metaDBArchive)
@@ -57,8 +54,7 @@ func withMetaDBData(t *testing.T) (c *cluster, answers string) {
 	err = st.Get(store.Key{Kind: v1alpha1.KindCluster, Name: "e2e"}, &cl)
 	for i := range cl.Spec.Nodes {
 		n := &cl.Spec.Nodes[i]
-		port := c.port[n.ID]
-		n.Port, n.PeerPort, n.HTTPPort, n.KafkaPort = port, port+100, port+200, port+300
+		*n = n.WithPorts(c.node[n.ID].Ports())
 	}
 	cl.Spec.DataRoot = root
 	_, putErr := st.Put(&cl, false)
@@ -250,24 +246,14 @@ func TestMetaDBDataIsNeverChanged(t *testing.T) {
 	expectTree(t, own, before, "start or down --purge-data")
 }
 
-func (c *cluster) read(name string) string {
-	c.t.Helper()
-	b, err := os.ReadFile(filepath.Join(c.dir, name))
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return string(b)
-}
-
 // metaDBCluster is a cluster of release 21388d6d.
 type metaDBCluster struct {
 	*cluster
 	program string
-	running map[string]*exec.Cmd // the nodes that were started without a controller
 }
 
 func newMetaDBCluster(c *cluster) *metaDBCluster {
-	return &metaDBCluster{c, releasedProgram(c.t, releaseMetaDB), map[string]*exec.Cmd{}}
+	return &metaDBCluster{c, releasedProgram(c.t, releaseMetaDB)}
 }
 
 func (c *metaDBCluster) command(args ...string) *exec.Cmd {

@@ -213,9 +213,9 @@ func TestMonitoringUsesRealMetrics(t *testing.T) {
 	c.run("reset", "group", "workers", "--topic", "jobs", "--to", "earliest")
 	eventually(t, 10*time.Second, "the metrics are there", func() error {
 		s := series{}
-		err := s.scrape(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.gateway))
+		err := s.scrape(c.url("/metrics"))
 		for _, name := range c.names {
-			err = errors.Join(err, s.scrape(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.port[name]+200)))
+			err = errors.Join(err, s.scrape(c.nodeURL(name, "/metrics")))
 		}
 		for _, e := range expressions {
 			for _, wrong := range s.check(e.expr) {

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -78,7 +77,7 @@ func TestClientsOfFirstRelease(t *testing.T) {
 		want(replies.Text(), parts...)
 	}
 
-	response, err := httpClient.Post(fmt.Sprintf("http://127.0.0.1:%d/cluster/start", c.gateway), "application/json", strings.NewReader("{}"))
+	response, err := httpClient.Post(c.url("/cluster/start"), "application/json", strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,49 +89,40 @@ func TestClientsOfFirstRelease(t *testing.T) {
 // Nodes that are started by hand with one data root share a key, whatever their working folders,
 // and a controller with another key adopts them.
 func TestNodesWithOwnDataRootAreAdopted(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
 	t.Parallel()
-	s := newSupervisor(t, manifest{spec: "  dataRoot: elsewhere\n"})
-	root := filepath.Join(s.dir, "elsewhere")
-	file := filepath.Join(s.dir, "cluster.yaml")
-	byHand := map[string]*exec.Cmd{}
-	for _, node := range s.names[:2] { // the controller starts the third one
-		cmd := s.command("node", "--id", node, "--config", file, "--data-root", root, "--bootstrap", "n1,n2")
-		cmd.Dir = filepath.Join(s.dir, "shell-"+node)
+	c := newCluster(t, manifest{spec: "  dataRoot: elsewhere\n"})
+	root := filepath.Join(c.dir, "elsewhere")
+	for _, node := range c.names[:2] { // the controller starts the third one
+		cmd := c.nodeCommand(node, "--data-root", root, "--bootstrap", "n1,n2")
+		cmd.Dir = filepath.Join(c.dir, "shell-"+node)
 		if err := os.Mkdir(cmd.Dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		byHand[node] = cmd
-		go cmd.Wait()
+		c.spawnNode(node, cmd)
 	}
-	for node := range byHand {
-		eventually(t, 30*time.Second, node+" answers", func() error { _, err := s.status(node); return err })
+	for node := range c.byHand {
+		eventually(t, 30*time.Second, node+" answers", func() error { _, err := c.status(node); return err })
 	}
-	s.apply()
-	s.run("wait", "cluster/e2e", "--for=condition=Ready")
-	for node, cmd := range byHand {
-		if pid := s.pid(node); pid != cmd.Process.Pid {
+	c.startAndApply()
+	c.run("wait", "cluster/e2e", "--for=condition=Ready")
+	for node, cmd := range c.byHand {
+		if pid := c.pid(node); pid != cmd.Process.Pid {
 			t.Errorf("%s has pid %d, want %d", node, pid, cmd.Process.Pid)
 		}
 	}
-	s.run("pub", "orders", "tea")
+	c.run("pub", "orders", "tea")
 
 	// The next controller also restarts nodes with their key.
-	s.kill()
-	s.begin()
-	s.answers()
-	s.awaitReady(s.names...)
-	s.run("restart", "n1")
-	s.run("wait", "cluster/e2e", "--for=condition=Ready")
-	if out := s.run("get", "cluster", "-o", "json"); !strings.Contains(out, "the nodes use the key file "+s.dir) {
+	c.killController()
+	c.launchController()
+	c.awaitController()
+	c.awaitReady(c.names...)
+	c.run("restart", "n1")
+	c.run("wait", "cluster/e2e", "--for=condition=Ready")
+	if out := c.run("get", "cluster", "-o", "json"); !strings.Contains(out, "the nodes use the key file "+c.dir) {
 		t.Errorf("the status does not name the key file:\n%s", out)
 	}
-	s.run("down", "--purge-data")
+	c.run("down", "--purge-data")
 	if left, _ := os.ReadDir(root); len(left) > 0 {
 		t.Errorf("the purge left %v", left)
 	}

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"os/exec"
 	"slices"
 	"strconv"
 	"sync"
@@ -26,35 +24,10 @@ import (
 // those of an unordered subscription on the same node.
 func TestOrderByTimeAcrossLeaders(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
 	c := newCluster(t, manifest{})
-	nodes := map[string]*exec.Cmd{}
-	start := func(node, clock string) {
-		cmd := c.command("node", "--id", node, "--config", "cluster.yaml", "--data-root", ".data")
-		cmd.Env = append(cmd.Environ(), "WIBER_TEST_CLOCK="+clock)
-		cmd.Stdout, cmd.Stderr = io.Discard, io.Discard
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		nodes[node] = cmd
-	}
-	stop := func(node string) {
-		cmd := nodes[node]
-		delete(nodes, node)
-		_ = cmd.Process.Signal(syscall.SIGTERM)
-		_ = cmd.Wait()
-	}
-	t.Cleanup(func() {
-		for _, cmd := range nodes {
-			_ = cmd.Process.Kill()
-			_ = cmd.Wait()
-		}
-	})
-	start("n1", "+0ms")
-	start("n2", "+200ms")
-	start("n3", "+0ms")
+	c.startWithClock("n1", "+0ms")
+	c.startWithClock("n2", "+200ms")
+	c.startWithClock("n3", "+0ms")
 
 	cl := c.client(client.Options{}, c.names...)
 	var topics []string
@@ -62,7 +35,7 @@ func TestOrderByTimeAcrossLeaders(t *testing.T) {
 	// topic.
 	for i := range 8 {
 		topics = append(topics, fmt.Sprint("order.", i))
-		publish(t, cl, topics[i], "first")
+		publishOne(t, cl, topics[i], "first")
 	}
 	leadersAre := func(n int) {
 		t.Helper()
@@ -96,15 +69,14 @@ func TestOrderByTimeAcrossLeaders(t *testing.T) {
 	}{
 		{"n2 200 ms ahead", func() {}, func() {}},
 		{"n2 200 ms behind", func() {
-			stop("n2")
+			c.byHand["n2"].end(syscall.SIGTERM)
 			leadersAre(2)
-			start("n2", "-200ms")
+			c.startWithClock("n2", "-200ms")
 			leadersAre(3)
 		}, func() {}},
 		{"n3 killed", func() { leadersAre(3) }, func() {
-			_ = nodes["n3"].Process.Kill()
-			_ = nodes["n3"].Wait()
-			start("n3", "+0ms")
+			c.byHand["n3"].end(syscall.SIGKILL)
+			c.startWithClock("n3", "+0ms")
 		}},
 	} {
 		phase.before()
@@ -124,7 +96,7 @@ func TestOrderByTimeAcrossLeaders(t *testing.T) {
 		// the message back until it knows that those shards will deliver no older one. Idle shards
 		// have no new messages that would prove this, so the subscription must rely on their closed
 		// timestamps.
-		publish(t, cl, topics[0], "alone")
+		publishOne(t, cl, topics[0], "alone")
 		total++
 		begin := clock.Mono()
 		eventually(t, 60*time.Second, "a message beside idle shards comes", func() error { return byTime.has(total) })
@@ -137,13 +109,6 @@ func TestOrderByTimeAcrossLeaders(t *testing.T) {
 	plain.end()
 	if byTime.err != nil || plain.err != nil {
 		t.Error(byTime.err, plain.err)
-	}
-}
-
-func publish(t *testing.T, cl *client.Client, topic, value string) {
-	t.Helper()
-	if _, err := cl.Publish(t.Context(), client.Message{Topic: topic, Value: []byte(value)}); err != nil {
-		t.Fatal(err)
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -26,30 +25,6 @@ import (
 // screenshots are taken.
 var screenshots = os.Getenv("WIBER_SCREENSHOTS")
 
-// launchController starts "wiberctl controller" in the background. The method launch runs "wiberctl
-// up", which also applies cluster.yaml; launchController applies nothing.
-func (c *cluster) launchController() {
-	c.t.Helper()
-	log, err := os.OpenFile(filepath.Join(c.dir, "up.log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer log.Close()
-	cmd := c.command("controller", "--state", filepath.Join(c.dir, ".data", "controller"))
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := cmd.Start(); err != nil {
-		c.t.Fatal(err)
-	}
-	c.up = cmd
-	eventually(c.t, 30*time.Second, "the controller answers", func() error {
-		_, err := c.nodes()
-		return err
-	})
-}
-
-func (c *cluster) page() string { return fmt.Sprintf("http://127.0.0.1:%d/", c.gateway) }
-
 // TestPage operates a real cluster through the controller's web page. It starts the cluster,
 // publishes and reads messages, kills a leader, and finds that failure on the timeline. Finally it
 // checks that the page still works after the controller is restarted.
@@ -57,16 +32,14 @@ func TestPage(t *testing.T) {
 	t.Parallel()
 	browser.Find(t)
 	c := newCluster(t, manifest{spec: mayHang + "  allowFaults: true\n"})
-	text, err := os.ReadFile(filepath.Join(c.dir, "cluster.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.write("cluster.yaml", regexp.MustCompile(`(port: \d+)}`).ReplaceAllString(string(text), "$1, stopped: true}"))
+	c.nodeFields = ", stopped: true"
+	c.declare(c.names...)
 	c.launchController()
+	c.awaitController()
 	c.run("apply", "-f", "cluster.yaml")
 
 	b := browser.NewTab(t)
-	b.Open(c.page())
+	b.Open(c.url("/"))
 	b.AwaitText("h1", "All nodes of e2e are stopped")
 	b.Excuse(true) // expect failed requests: nodes refuse them while they are starting
 	b.Press("Start the cluster")
@@ -152,7 +125,7 @@ func pageManifest(t *testing.T, c *cluster, b *browser.Tab) {
 
 func publishOne(t testing.TB, cl *client.Client, topic, value string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), busy*30*time.Second)
 	defer cancel()
 	if _, err := cl.Publish(ctx, client.Message{Topic: topic, Value: []byte(value)}); err != nil {
 		t.Fatal(err)
@@ -169,12 +142,7 @@ func pageKill(t *testing.T, c *cluster, b *browser.Tab) (old string) {
 	// Wait for a new pid. Checking the page is not enough: the page may still show the old process
 	// as running, and the node's restart count may already be above zero because of an earlier
 	// kill.
-	eventually(t, 30*time.Second, old+" has another process", func() error {
-		if c.pid(old) == before {
-			return fmt.Errorf("it still has pid %d", before)
-		}
-		return nil
-	})
+	c.awaitRestart(old, before)
 	c.awaitReady(c.names...)
 	b.Await("it comes back", fmt.Sprintf(`/Running[^]*restarts [1-9]/.test(document.querySelector(%q).textContent)`, browser.Console(slices.Index(c.names, old)+1)))
 	b.AwaitText(".health", "Ready 3/3")
@@ -304,7 +272,7 @@ func pageTimeline(b *browser.Tab, node string) {
 // asks the controller directly, because the counting does not depend on an open page.
 func pageThroughput(t *testing.T, c *cluster) {
 	eventually(t, 10*time.Second, "the messages were counted", func() error {
-		resp, err := http.Get(c.page() + "cluster/throughput?since=5m")
+		resp, err := http.Get(c.url("/cluster/throughput?since=5m"))
 		if err != nil {
 			return err
 		}
@@ -335,13 +303,11 @@ func pageRestart(t *testing.T, c *cluster, b *browser.Tab) {
 	b.AwaitText(".msg", "before the end")
 	pids := []int{c.pid("n1"), c.pid("n2"), c.pid("n3")}
 	b.Excuse(true)
-	if err := c.up.Process.Kill(); err != nil {
-		t.Fatal(err)
-	}
-	_ = c.up.Wait()
+	c.killController()
 	b.AwaitText(".banner", "Lost connection to the controller")
 	publishOne(t, cl, "orders", "while it was away")
 	c.launchController()
+	c.awaitController()
 	b.Await("the banner goes", "!document.querySelector('.banner.bad')")
 	b.AwaitText(".conn", "Live")
 	publishOne(t, cl, "orders", "after it came back")
@@ -380,7 +346,7 @@ func pageShoot(t *testing.T, c *cluster, b *browser.Tab) {
 		for _, theme := range []string{"light", "dark"} {
 			b.Size(size[0], size[1])
 			b.Theme(theme)
-			b.Open(c.page())
+			b.Open(c.url("/"))
 			b.AwaitText(".health", "Ready 3/3")
 			b.Await("every node shows its throughput", "[...document.querySelectorAll('.nodes li')].every((e) => / (in|stored), /.test(e.textContent))")
 			b.Await("the throughput is known", "Number.parseFloat(document.querySelector('.figures b')?.textContent) > 0")
@@ -406,7 +372,7 @@ func BenchmarkMeasurePage(tb *testing.B) {
 			o.disconnect();
 			requestAnimationFrame(() => requestAnimationFrame(() => (window.picture = performance.now())));
 		}).observe(document, {subtree: true, childList: true})`)
-		b.Open(c.page())
+		b.Open(c.url("/"))
 		b.Await("the picture is there", "window.picture > 0")
 		times = append(times, browser.Ask[float64](b, "window.picture"))
 		sizes = append(sizes, browser.Ask[float64](b, "performance.getEntries().filter((e) => e.name.includes('/ui/') || e.entryType === 'navigation').reduce((n, e) => n + e.encodedBodySize, 0)"))

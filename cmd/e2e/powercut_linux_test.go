@@ -35,7 +35,7 @@ func TestPowerCutLosesNoAcknowledgedMessage(t *testing.T) {
 		size, _ := c.diskUse("n1")
 		unsynced := c.write(fmt.Sprint(".data/unsynced", i), "lost")
 		disk.cutPower()
-		c.killEverything()
+		c.endAll()
 		disk.remount()
 		if data, _ := os.ReadFile(unsynced); string(data) != "lost" {
 			effective++

@@ -2,12 +2,9 @@ package e2e
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -21,81 +18,10 @@ import (
 	"github.com/wiber/wiber/cmd/internal/verify/history"
 	"github.com/wiber/wiber/cmd/internal/verify/report"
 	"github.com/wiber/wiber/manifests/v1alpha1"
-	"github.com/wiber/wiber/topics/client"
 )
 
 // killSeconds is the number of seconds for which TestProcessesAreKilledAtRandom kills processes.
 var killSeconds = setting("WIBER_E2E_KILL_SECONDS", 20)
-
-// supervisor is a controller process that a test kills and starts again. The nodes are started by
-// the controller, so they are not child processes of the test.
-type supervisor struct {
-	*cluster
-	cmd *exec.Cmd // the controller's process; nil while the controller is not running
-}
-
-// newSupervisor creates a cluster without starting its controller.
-func newSupervisor(t testing.TB, m manifest) *supervisor {
-	s := &supervisor{cluster: newCluster(t, m)}
-	t.Cleanup(s.kill)
-	return s
-}
-
-// begin starts the controller without waiting for it.
-func (s *supervisor) begin() {
-	s.t.Helper()
-	log, err := os.OpenFile(filepath.Join(s.dir, "up.log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	defer log.Close()
-	s.cmd = s.command("controller", "--state", filepath.Join(s.dir, ".data", "controller"))
-	s.cmd.Stdout, s.cmd.Stderr = log, log
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := s.cmd.Start(); err != nil {
-		s.t.Fatal(err)
-	}
-}
-
-// answers waits until the controller responds, and returns its nodes.
-func (s *supervisor) answers() (nodes map[string]v1alpha1.Node) {
-	s.t.Helper()
-	eventually(s.t, 30*time.Second, "the controller answers", func() (err error) {
-		nodes, err = s.nodes()
-		return err
-	})
-	return nodes
-}
-
-// kill terminates the controller with SIGKILL.
-func (s *supervisor) kill() {
-	if s.cmd != nil {
-		s.cmd.Process.Kill()
-		s.cmd.Wait()
-		s.cmd = nil
-	}
-}
-
-// apply starts the controller, applies cluster.yaml, and waits until all nodes are ready.
-func (s *supervisor) apply() {
-	s.t.Helper()
-	s.begin()
-	s.answers()
-	s.run("apply", "-f", "cluster.yaml")
-	s.awaitReady(s.names...)
-}
-
-// running returns the pids of the processes that run as this node. It omits a process that the
-// controller has forked for the node but that has not called exec yet.
-func (s *supervisor) running(node string) (pids []int) {
-	for _, pid := range s.processes() {
-		arguments, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "cmdline"))
-		if err == nil && strings.Contains(string(arguments), "\x00node\x00--id\x00"+node+"\x00") {
-			pids = append(pids, pid)
-		}
-	}
-	return pids
-}
 
 // rawSub is a subscription that uses the text protocol directly on one connection. It does not
 // reconnect, so a test notices if that connection breaks.
@@ -134,7 +60,7 @@ func (s *rawSub) read() {
 			s.mu.Unlock()
 			return
 		}
-		// A payload line cannot be mistaken for a MSG line, because each payload is just a number.
+		// A payload line cannot be mistaken for a MSG line, because the payloads are too short.
 		if f := strings.Fields(line); len(f) > 4 && f[0] == "MSG" {
 			offset, err := strconv.ParseUint(f[3], 10, 64)
 			s.mu.Lock()
@@ -171,47 +97,17 @@ func (s *rawSub) gapless(n int) error {
 // was down is restarted.
 func TestControllerIsKilledAtAnyTime(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
-	s := newSupervisor(t, manifest{})
-	s.apply()
-	s.run("pub", "ticks", "0")
-	sub := s.rawSub("n1", "ticks")
+	c := newCluster(t, manifest{})
+	c.startAndApply()
+	ticks := &feed{topic: "ticks", size: 8, burst: 1, every: 25 * time.Millisecond}
+	c.startFeeds(ticks)
+	sub := c.rawSub("n1", ticks.topic)
 
-	cl := s.client(client.Options{}, "n1", "n2", "n3")
-	producer, err := cl.Producer(client.ProducerOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer producer.Close()
-	ctx, stop := context.WithCancel(context.Background())
-	sent := 1
-	var publishing sync.WaitGroup
-	publishing.Go(func() {
-		ticker := clock.NewTicker(5 * time.Millisecond)
-		defer ticker.Stop()
-		for ; ctx.Err() == nil; sent++ {
-			err := producer.Send(context.Background(), client.Message{Topic: "ticks", Value: strconv.AppendInt(nil, int64(sent), 10)}, func(r client.Result) {
-				if r.Err != nil {
-					t.Errorf("message %d: %v", r.N, r.Err)
-				}
-			})
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			<-ticker.C()
-		}
-	})
-	defer publishing.Wait()
-	defer stop()
-
-	before := s.answers()
+	before := c.awaitController()
 	unchanged := func(when string, but ...string) {
 		t.Helper()
-		now := s.answers()
-		for _, node := range s.names {
+		now := c.awaitController()
+		for _, node := range c.names {
 			if len(but) > 0 && but[0] == node {
 				continue
 			}
@@ -223,136 +119,115 @@ func TestControllerIsKilledAtAnyTime(t *testing.T) {
 	}
 	for round := range 5 {
 		wait(time.Duration(rand.IntN(300)) * time.Millisecond)
-		s.kill()
-		s.begin()
+		c.killController()
+		c.launchController()
 		// This wait is short, so that the next kill may hit the new controller before it serves
 		// requests.
 		wait(time.Duration(rand.IntN(100)) * time.Millisecond)
-		s.kill()
-		s.begin()
+		c.killController()
+		c.launchController()
 		unchanged(fmt.Sprintf("round %d", round))
 	}
 
 	// A node exits while there is no controller.
-	s.kill()
+	c.killController()
 	victim := before["n2"].Status.PID
 	if err := syscall.Kill(victim, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	s.begin()
+	c.launchController()
 	unchanged("with n2 dead", "n2")
-	s.awaitReady(s.names...)
-	if n2 := s.answers()["n2"].Status; n2.PID == victim || n2.Restarts != before["n2"].Status.Restarts+1 {
+	c.awaitReady(c.names...)
+	if n2 := c.awaitController()["n2"].Status; n2.PID == victim || n2.Restarts != before["n2"].Status.Restarts+1 {
 		t.Errorf("n2: %+v", n2)
 	}
-	before = s.answers()
+	before = c.awaitController()
 
 	// The controller is killed while it starts a node. The node must end up with exactly one
 	// process.
 	for range 3 {
-		if err := syscall.Kill(s.pid("n3"), syscall.SIGKILL); err != nil {
+		if err := syscall.Kill(c.pid("n3"), syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, 30*time.Second, "n3 is about to start", func() error {
-			n3 := s.answers()["n3"].Status
+			n3 := c.awaitController()["n3"].Status
 			if n3.NextStart == nil {
 				return fmt.Errorf("it is %s %s", n3.Phase, n3.Reason)
 			}
 			wait(n3.NextStart.Sub(clock.Now()) + time.Duration(rand.IntN(40)-5)*time.Millisecond)
 			return nil
 		})
-		s.kill()
-		s.begin()
-		s.awaitReady(s.names...)
-		if pids := s.running("n3"); len(pids) != 1 || pids[0] != s.pid("n3") {
-			t.Errorf("processes of n3: %v, the controller says %d", pids, s.pid("n3"))
+		c.killController()
+		c.launchController()
+		c.awaitReady(c.names...)
+		if pids := c.running("n3"); len(pids) != 1 || pids[0] != c.pid("n3") {
+			t.Errorf("processes of n3: %v, the controller says %d", pids, c.pid("n3"))
 		}
 	}
 	unchanged("after starts that were cut short", "n3")
 
-	stop()
-	publishing.Wait()
-	if err := producer.Flush(context.Background()); err != nil {
-		t.Error(err)
-	}
-	eventually(t, 30*time.Second, "the subscription has everything", func() error { return sub.gapless(sent) })
+	ticks.stop()
+	eventually(t, 30*time.Second, "the subscription has everything", func() error { return sub.gapless(int(ticks.acked.Load())) })
 }
 
 // If nodes were started by hand, the controller adopts them and manages them like nodes that it has
 // started itself.
 func TestNodesStartedByHandAreAdopted(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
+	c := newCluster(t, manifest{})
+	for _, node := range c.names {
+		c.startByHand(node, "--data-root", filepath.Join(c.dir, ".data"))
 	}
-	s := newSupervisor(t, manifest{})
-	byHand := map[string]*exec.Cmd{}
-	ended := map[string]chan error{}
-	for _, node := range s.names {
-		cmd := s.command("node", "--id", node, "--config", filepath.Join(s.dir, "cluster.yaml"), "--data-root", filepath.Join(s.dir, ".data"))
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		byHand[node], ended[node] = cmd, make(chan error, 1)
-		go func() { ended[node] <- cmd.Wait() }()
+	for _, node := range c.names {
+		eventually(t, 30*time.Second, node+" answers", func() error { _, err := c.status(node); return err })
 	}
-	for _, node := range s.names {
-		eventually(t, 30*time.Second, node+" answers", func() error { _, err := s.status(node); return err })
-	}
-	s.apply()
-	for name, n := range s.answers() {
-		if n.Status.PID != byHand[name].Process.Pid || n.Status.Restarts != 0 || n.Status.Incarnation != 1 {
+	c.startAndApply()
+	for name, n := range c.awaitController() {
+		if n.Status.PID != c.byHand[name].Process.Pid || n.Status.Restarts != 0 || n.Status.Incarnation != 1 {
 			t.Errorf("%s: %+v", name, n.Status)
 		}
 	}
-	if out := s.run("events", "--for", "node/n1"); !strings.Contains(out, "Adopted") {
+	if out := c.run("events", "--for", "node/n1"); !strings.Contains(out, "Adopted") {
 		t.Errorf("no event reports it:\n%s", out)
 	}
 
 	// After a kill, the controller reports the signal and restarts the node.
-	s.run("kill", "n2")
-	if err := <-ended["n2"]; err == nil || !strings.Contains(err.Error(), "killed") {
-		t.Errorf("n2 ended with %v", err)
+	c.run("kill", "n2")
+	if <-c.byHand["n2"].endc; !strings.Contains(c.byHand["n2"].ProcessState.String(), "killed") {
+		t.Errorf("n2 ended with %v", c.byHand["n2"].ProcessState)
 	}
-	s.awaitReady(s.names...)
-	n2 := s.answers()["n2"].Status
+	c.awaitReady(c.names...)
+	n2 := c.awaitController()["n2"].Status
 	if n2.Restarts != 1 || n2.LastTermination == nil || n2.LastTermination.Signal != "SIGKILL" && n2.LastTermination.Reason != "killed by user request (SIGKILL)" {
 		t.Errorf("n2: %+v %+v", n2, n2.LastTermination)
 	}
 	// A restart drains the node, so its process must exit without an error.
-	s.run("restart", "n1")
-	if err := <-ended["n1"]; err != nil {
-		t.Errorf("n1 ended with %v", err)
-	}
-	s.awaitReady(s.names...)
-	s.run("down")
-	if err := <-ended["n3"]; err != nil {
-		t.Errorf("n3 ended with %v", err)
-	}
+	c.run("restart", "n1")
+	eventually(t, 30*time.Second, "n1 exits", c.byHand["n1"].exitedWell)
+	c.awaitReady(c.names...)
+	c.run("down")
+	eventually(t, 30*time.Second, "n3 exits", c.byHand["n3"].exitedWell)
 }
 
 // Nodes and the controller are killed at random. In the end all are ready, no acknowledged message
 // is lost, a subscription has every message once, and no node ever had two processes.
 func TestProcessesAreKilledAtRandom(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it kills for " + strconv.Itoa(killSeconds) + " s")
-	}
 	number := uint64(seed)
 	if number == 0 {
 		number = rand.Uint64N(1_000_000) + 1
 	}
 	random := rand.New(rand.NewPCG(number, 2))
 	t.Logf("seed %d", number)
-	s := newSupervisor(t, manifest{})
-	s.apply()
-	s.run("create", "topic", "orders", "--partitions", strconv.Itoa(verify.Partitions))
-	target := &verify.Cluster{API: &apiclient.Client{Base: fmt.Sprintf("http://127.0.0.1:%d", s.gateway), Cluster: "e2e", HTTP: httpClient, Clock: clock}}
-	for _, name := range s.names {
-		node := s.answers()[name]
+	c := newCluster(t, manifest{})
+	c.startAndApply()
+	c.run("create", "topic", "orders", "--partitions", strconv.Itoa(verify.Partitions))
+	target := &verify.Cluster{API: &apiclient.Client{Base: c.url(""), Cluster: "e2e", HTTP: httpClient, Clock: clock}}
+	for _, name := range c.names {
+		node := c.awaitController()[name]
 		target.Nodes = append(target.Nodes, node.Listening())
 	}
-	rec := history.NewRecorder(clock, history.Setup{Seed: number, Topic: "orders", Partitions: verify.Partitions, Nodes: s.names})
+	rec := history.NewRecorder(clock, history.Setup{Seed: number, Topic: "orders", Partitions: verify.Partitions, Nodes: c.names})
 	workload, err := verify.StartWorkload(target, rec, 2000)
 	if err != nil {
 		t.Fatal(err)
@@ -361,8 +236,8 @@ func TestProcessesAreKilledAtRandom(t *testing.T) {
 
 	nodesKilled, controllersKilled, ackedBefore := 0, 0, rec.Acknowledged()
 	killNode := func(sig syscall.Signal) {
-		node := s.names[random.IntN(len(s.names))]
-		for _, pid := range s.running(node) {
+		node := c.names[random.IntN(len(c.names))]
+		for _, pid := range c.running(node) {
 			if syscall.Kill(pid, sig) == nil {
 				nodesKilled++
 			}
@@ -379,44 +254,44 @@ func TestProcessesAreKilledAtRandom(t *testing.T) {
 			killNode(syscall.SIGTERM)
 		default:
 			// Kill the controller, kill up to two nodes while it is down, and then start it again.
-			s.kill()
+			c.killController()
 			controllersKilled++
 			for range random.IntN(3) {
 				killNode(syscall.SIGKILL)
 			}
 			wait(time.Duration(random.IntN(1000)) * time.Millisecond)
-			s.begin()
+			c.launchController()
 		}
 		wait(time.Duration(random.IntN(2000)) * time.Millisecond)
 		// Half of the time, wait until the cluster has recovered. The other half of the time, the
 		// next kill may hit a cluster that is still degraded.
 		if random.IntN(2) == 0 {
-			s.answers()
-			s.awaitReady(s.names...)
+			c.awaitController()
+			c.awaitReady(c.names...)
 		}
-		for _, node := range s.names {
-			if pids := s.running(node); len(pids) > 1 {
+		for _, node := range c.names {
+			if pids := c.running(node); len(pids) > 1 {
 				t.Errorf("%s has the processes %v", node, pids)
 			}
 		}
 	}
 	ackedDuringKills := rec.Acknowledged() - ackedBefore
-	s.answers()
+	c.awaitController()
 	// A node that got SIGTERM while a second node was down delays its exit until the second node is
 	// back. Wait until no node is still about to exit.
-	for _, node := range s.names {
+	for _, node := range c.names {
 		eventually(t, 60*time.Second, node+" runs and is not leaving", func() error {
-			status, err := s.nodeStatus(node)
+			status, err := c.nodeStatus(node)
 			if err == nil && status.Process.Draining {
 				err = fmt.Errorf("%+v", status.Process)
 			}
 			return err
 		})
 	}
-	s.awaitReady(s.names...)
+	c.awaitReady(c.names...)
 	eventually(t, 30*time.Second, "the cluster is Ready", func() error {
 		var cl v1alpha1.Cluster
-		err := getJSON(fmt.Sprintf("http://127.0.0.1:%d/apis/wiber.dev/v1alpha1/clusters/e2e", s.gateway), &cl)
+		err := getJSON(c.url("/apis/wiber.dev/v1alpha1/clusters/e2e"), &cl)
 		if err == nil && !v1alpha1.IsConditionTrue(cl.Status.Conditions, v1alpha1.ClusterReady) {
 			err = fmt.Errorf("%+v", cl.Status.Conditions)
 		}
@@ -426,7 +301,7 @@ func TestProcessesAreKilledAtRandom(t *testing.T) {
 	for _, err := range workload.Stop() {
 		t.Error(err)
 	}
-	s.awaitSettled()
+	c.awaitSettled()
 	if err := verify.ReadReplicas(target, rec, verify.Patience); err != nil {
 		t.Fatal(err)
 	}
@@ -441,5 +316,5 @@ func TestProcessesAreKilledAtRandom(t *testing.T) {
 	if nodesKilled == 0 || controllersKilled == 0 || ackedDuringKills == 0 {
 		t.Error("the run proves nothing: it acknowledged or killed nothing")
 	}
-	s.run("down")
+	c.run("down")
 }

@@ -54,7 +54,7 @@ func startProxy(t *testing.T, c *cluster) *proxy {
 		t.Fatal("docs/security.md has no configuration of nginx")
 	}
 	writeCertificate(t, c)
-	tlsPort, plainPort := c.gateway+1, c.gateway+2
+	tlsPort, plainPort := holdPort(t), holdPort(t)
 	server = strings.NewReplacer("443", fmt.Sprint("127.0.0.1:", tlsPort), "wiber.example", proxyHost,
 		"/etc/nginx/", "", "8080", fmt.Sprint(c.gateway)).Replace(server)
 	config := c.write("nginx.conf", fmt.Sprintf(`daemon off;
@@ -96,9 +96,7 @@ server {
 
 func findNginx(t *testing.T) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
+	need(t)
 	for _, name := range []string{"nginx", "/usr/sbin/nginx"} {
 		if path, err := exec.LookPath(name); err == nil {
 			return path
@@ -168,10 +166,10 @@ func (p *proxy) ask(method, url string, header ...string) (status int, body stri
 func TestBehindAProxy(t *testing.T) {
 	t.Parallel()
 	findNginx(t)
-	c := newCluster(t, manifest{})
+	c := newCluster(t, manifest{nodes: 1})
 	c.start("--allowed-hosts", proxyHost, "--allowed-origins", "https://ops.example")
 	p := startProxy(t, c)
-	node := fmt.Sprintf("http://%s:%d", proxyHost, c.port["n1"]+200)
+	node := fmt.Sprintf("http://%s:%d", proxyHost, c.node["n1"].HTTPPort)
 	const publish = "/topics/orders/messages"
 	for _, r := range []struct {
 		name, method, url string
@@ -239,11 +237,11 @@ func TestPageOfAnAllowedOrigin(t *testing.T) {
 		fmt.Fprint(w, "<!DOCTYPE html><link rel=icon href=data:,>")
 	}))
 	defer site.Close()
-	c := newCluster(t, manifest{})
+	c := newCluster(t, manifest{nodes: 1})
 	c.start("--allowed-origins", site.URL)
 	b := browser.NewTab(t)
 	b.Open(site.URL)
-	for name, port := range map[string]int{"controller": c.gateway, "node": c.port["n1"] + 200} {
+	for name, port := range map[string]int{"controller": c.gateway, "node": c.node["n1"].HTTPPort} {
 		path := fmt.Sprintf("://127.0.0.1:%d/topics/orders/", port)
 		receipt := browser.Ask[string](b, fmt.Sprintf(`fetch("http%smessages", {method: "POST", headers: {"Content-Type": "application/vnd.wiber.message+json"}, body: '{"value": %q}'}).then((r) => r.text())`, path, name))
 		if !strings.Contains(receipt, `"offset"`) {

@@ -26,21 +26,21 @@ func BenchmarkReplacement(b *testing.B) {
 			if name == "beside-hung" {
 				m.nodes = 5
 			}
-			s := newSupervisor(b, m)
-			s.apply()
+			c := newCluster(b, m)
+			c.startAndApply()
 			if name == "beside-hung" {
-				s.run("kill", "n5", "--signal", "STOP")
-				s.names = s.names[:4]
+				c.run("kill", "n5", "--signal", "STOP")
+				c.names = c.names[:4]
 			}
-			describeMachine(b, s.dir)
+			describeMachine(b, c.dir)
 			numbers := sample{}
 			for i := 0; b.Loop(); i++ {
 				if name == "adopted" {
-					s.kill()
-					s.begin()
-					s.awaitReady(s.names...)
+					c.killController()
+					c.launchController()
+					c.awaitReady(c.names...)
 				}
-				s.replacement(s.names[i%len(s.names)], numbers)
+				c.replacement(c.names[i%len(c.names)], numbers)
 			}
 			numbers.report(b, "beyond-back-off-ms", "seen-after-ms", "exec-to-ready-ms")
 		})
@@ -51,24 +51,18 @@ func BenchmarkReplacement(b *testing.B) {
 // without clients cost their controller.
 func BenchmarkIdleClusters(b *testing.B) {
 	const clusters, window = 20, 5 * time.Second
-	s := newSupervisor(b, manifest{})
-	s.apply()
-	describeMachine(b, s.dir)
+	c := newCluster(b, manifest{})
+	c.startAndApply()
+	describeMachine(b, c.dir)
 	for i := 1; i < clusters; i++ {
-		base, held, err := freePorts(s.host, 3)
-		if err != nil {
-			b.Fatal(err)
-		}
-		defer held.Close()
-		text := fmt.Sprintf("apiVersion: wiber.dev/v1alpha1\nkind: Cluster\nmetadata: {name: c%d}\nspec:\n  dataRoot: c%[1]d\n  nodes:\n", i)
-		for n := range 3 {
-			text += fmt.Sprintf("    - {id: n%d, host: %s, port: %d}\n", n+1, s.host, base+n)
-		}
-		s.run("apply", "-f", s.write("more.yaml", text))
+		more := clusterOf(b, reserveNodes(b, manifest{}))
+		more.head = fmt.Sprintf("apiVersion: wiber.dev/v1alpha1\nkind: Cluster\nmetadata: {name: c%d}\nspec:\n  dataRoot: c%[1]d\n", i)
+		more.declare(more.names...)
+		c.run("apply", "-f", c.write("more.yaml", more.read("cluster.yaml")))
 	}
-	s.run("wait", "clusters", "--all", "--for=condition=Ready")
+	c.run("wait", "clusters", "--all", "--for=condition=Ready")
 	wait(window)
-	numbers, pid := sample{}, s.cmd.Process.Pid
+	numbers, pid := sample{}, c.up.Process.Pid
 	for b.Loop() {
 		cpu, at := processCPU(b, pid), clock.Mono()
 		wait(window)
@@ -81,21 +75,21 @@ func BenchmarkIdleClusters(b *testing.B) {
 
 // replacement kills a node, waits until the node is ready again, and adds the measured times to
 // numbers.
-func (s *supervisor) replacement(node string, numbers sample) {
-	s.t.Helper()
-	log := filepath.Join(s.dir, ".data", node, "logs", "console.log")
+func (c *cluster) replacement(node string, numbers sample) {
+	c.t.Helper()
+	log := filepath.Join(c.dir, ".data", node, "logs", "console.log")
 	old, err := os.Stat(log)
 	if err != nil {
-		s.t.Fatal(err)
+		c.t.Fatal(err)
 	}
-	pid := s.pid(node)
+	pid := c.pid(node)
 	killed, killedAt := clock.Mono(), clock.Now()
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
-		s.t.Fatal(err)
+		c.t.Fatal(err)
 	}
 	var st v1alpha1.NodeStatus
-	eventually(s.t, 10*time.Second, "the death is seen", func() error {
-		nodes, err := s.nodes()
+	eventually(c.t, 10*time.Second, "the death is seen", func() error {
+		nodes, err := c.nodes()
 		if err != nil {
 			return err
 		}
@@ -108,7 +102,7 @@ func (s *supervisor) replacement(node string, numbers sample) {
 	defer ticker.Stop()
 	for now, err := os.Stat(log); err != nil || os.SameFile(old, now); now, err = os.Stat(log) {
 		if clock.Mono()-killed > 30*time.Second {
-			s.t.Fatalf("%s was not started again", node)
+			c.t.Fatalf("%s was not started again", node)
 		}
 		<-ticker.C()
 	}
@@ -117,7 +111,7 @@ func (s *supervisor) replacement(node string, numbers sample) {
 	millis := func(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 	numbers.add("beyond-back-off-ms", millis(started-killed-backOff))
 	numbers.add("seen-after-ms", millis(st.LastTermination.At.Sub(killedAt)))
-	s.awaitReady(node)
+	c.awaitReady(node)
 	numbers.add("exec-to-ready-ms", millis(clock.Mono()-started))
-	s.awaitReady(s.names...)
+	c.awaitReady(c.names...)
 }

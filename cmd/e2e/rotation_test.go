@@ -18,7 +18,6 @@ import (
 // are restarted one at a time. A restarted node must still be able to exchange messages, gossip and
 // clock probes with the nodes that use the keys of the previous step.
 func TestKeyChangesWhileTheClusterRuns(t *testing.T) {
-	need(t)
 	t.Parallel()
 	c := newCluster(t, manifest{})
 	c.start()
@@ -33,8 +32,7 @@ func TestKeyChangesWhileTheClusterRuns(t *testing.T) {
 		if err := os.WriteFile(path, []byte(keys), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		c.up.Process.Kill()
-		c.up.Wait()
+		c.killController()
 		c.start()
 		for _, node := range c.names {
 			c.run("restart", node)
@@ -43,7 +41,7 @@ func TestKeyChangesWhileTheClusterRuns(t *testing.T) {
 			}
 			eventually(t, 30*time.Second, node+" hears the others", func() error { return c.hearsOthers(node) })
 		}
-		for _, url := range []string{c.nodeURL("n1", "/v1/status"), fmt.Sprintf("http://127.0.0.1:%d/topics", c.gateway)} {
+		for _, url := range []string{c.nodeURL("n1", "/v1/status"), c.url("/topics")} {
 			if accepted := acceptsPassword(t, url, oldPassword); accepted != strings.Contains(keys, oldKey) {
 				t.Errorf("step %d: %s accepts the old password: %v", step+1, url, accepted)
 			}

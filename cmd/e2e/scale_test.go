@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -21,7 +20,7 @@ import (
 // One node grows to five and shrinks to another one. The clients know only the first node.
 func TestScaleUpAndDown(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, manifest{nodes: 5})
+	c := newCluster(t, manifest{nodes: 5, derivedPorts: true})
 	c.declare("n1")
 	c.start()
 	flows := []*flow{c.textFlow("n1"), c.httpFlow(), c.kafkaFlow("n1")}
@@ -92,7 +91,7 @@ func TestDeadNodeIsReplacedInOneApply(t *testing.T) {
 func TestReleasedClusterIsUpgradedAndScaled(t *testing.T) {
 	t.Parallel()
 	released := releasedProgram(t, releaseLevel1)
-	c := newCluster(t, manifest{nodes: 4})
+	c := newCluster(t, manifest{nodes: 4, derivedPorts: true})
 	c.declare("n1", "n2", "n3")
 	c.controlWith(released)
 	text := c.textFlow("n1")
@@ -121,9 +120,8 @@ func TestScaleWithoutAController(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, manifest{nodes: 4})
 	c.declare("n1", "n2", "n3")
-	nodes := map[string]*handStarted{}
 	for _, name := range c.names {
-		nodes[name] = c.startByHand(name)
+		c.startByHand(name)
 	}
 	timeout := fmt.Sprint("--timeout=", busy*time.Minute)
 	via := "--nodes=" + c.addresses("n2")[0]
@@ -133,7 +131,7 @@ func TestScaleWithoutAController(t *testing.T) {
 	text := c.textFlow("n1")
 	c.startFlows(text)
 
-	nodes["n1"].kill()
+	c.byHand["n1"].end(syscall.SIGKILL)
 	c.declare("n1", "n2")
 	eventually(t, 30*time.Second, "removing n3 is refused, because n1 is dead", func() error {
 		if out, _, err := c.try("apply", "-f", "cluster.yaml", "--plan", via); err == nil || !regexp.MustCompile(`Blocked: .*n1`).MatchString(out) {
@@ -147,14 +145,14 @@ func TestScaleWithoutAController(t *testing.T) {
 
 	// One apply replaces the dead node.
 	c.declare("n2", "n3", "n4")
-	join := fmt.Sprintf("127.0.0.1:%d", c.port["n2"]+100)
+	join := c.address("n2", c.node["n2"].PeerPort)
 	_, stderr, err := c.try("apply", "-f", "cluster.yaml", via)
 	if err != nil {
 		t.Fatalf("apply: %v\n%s", err, stderr)
 	}
 	c.printsAll(stderr, "wiberctl node --id n4 --config cluster.yaml --join "+join)
 	c.printsAll(c.run("get", "nodes", via), "Unknown (leaving)", "Unknown (joining)")
-	nodes["n4"] = c.startByHand("n4", "--join", join)
+	c.startByHand("n4", "--join", join)
 	c.printsAll(c.run("apply", "-f", "cluster.yaml", "--wait", timeout, via), "unchanged\n", "ready\n")
 	c.printsAll(c.run("status", via), "Cluster e2e: Ready, 3 of 3 nodes ready", "\ntext ")
 	c.awaitFlows(text)
@@ -162,29 +160,10 @@ func TestScaleWithoutAController(t *testing.T) {
 	// The node in --nodes may be the one that leaves.
 	c.names = []string{"n3", "n4"}
 	c.run("scale", "--remove", "n2", "--wait", timeout, via)
-	eventually(t, 30*time.Second, "n2 exits", nodes["n2"].exitedWell)
+	eventually(t, 30*time.Second, "n2 exits", c.byHand["n2"].exitedWell)
 	c.awaitFlows(text)
 	c.finishFlows(text)
 	c.checkFoldersKept("n1", "n2")
-}
-
-// declare makes names the cluster's nodes, and writes cluster.yaml with them.
-func (c *cluster) declare(names ...string) {
-	c.t.Helper()
-	old, err := os.ReadFile(filepath.Join(c.dir, "cluster.yaml"))
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	text, _, _ := strings.Cut(string(old), "  nodes:\n")
-	text += "  nodes:\n"
-	for _, name := range names {
-		text += fmt.Sprintf("    - {id: %s, host: %s, port: %d}\n", name, c.host, c.port[name])
-	}
-	// A controller or a node may read the file at any time.
-	if err := os.Rename(c.write("cluster.new", text), filepath.Join(c.dir, "cluster.yaml")); err != nil {
-		c.t.Fatal(err)
-	}
-	c.names = names
 }
 
 // applyDeclared applies a file with c.names, and waits until the change is complete.
@@ -214,7 +193,7 @@ func (c *cluster) keepingProcesses(change func()) {
 		}
 	}
 	for name := range before {
-		if pids := (&supervisor{cluster: c}).running(name); !slices.Contains(c.names, name) && len(pids) > 0 {
+		if pids := c.running(name); !slices.Contains(c.names, name) && len(pids) > 0 {
 			c.t.Errorf("%s was removed, but has the processes %v", name, pids)
 		}
 	}
@@ -235,42 +214,5 @@ func (c *cluster) printsAll(output string, texts ...string) {
 		if !strings.Contains(output, text) {
 			c.t.Errorf("%q is missing in:\n%s", text, output)
 		}
-	}
-}
-
-// handStarted is a node that runs without a controller.
-type handStarted struct {
-	cmd  *exec.Cmd
-	endc chan struct{}
-}
-
-func (c *cluster) startByHand(node string, flags ...string) *handStarted {
-	c.t.Helper()
-	n := &handStarted{c.command(append([]string{"node", "--id", node, "--config", filepath.Join(c.dir, "cluster.yaml")}, flags...)...), make(chan struct{})}
-	if err := n.cmd.Start(); err != nil {
-		c.t.Fatal(err)
-	}
-	go func() {
-		defer close(n.endc)
-		_ = n.cmd.Wait() // ProcessState has the result
-	}()
-	return n
-}
-
-func (n *handStarted) kill() {
-	_ = n.cmd.Process.Kill()
-	<-n.endc
-}
-
-// exitedWell returns nil if the process has exited with 0.
-func (n *handStarted) exitedWell() error {
-	select {
-	case <-n.endc:
-		if n.cmd.ProcessState.Success() {
-			return nil
-		}
-		return fmt.Errorf("it ended with %v", n.cmd.ProcessState)
-	default:
-		return fmt.Errorf("pid %d is running", n.cmd.Process.Pid)
 	}
 }

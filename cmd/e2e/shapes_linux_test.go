@@ -28,9 +28,6 @@ func mountSmall(t *testing.T, options string) string {
 // If a node cannot start because its folder is read-only, the error contains the folder's path.
 func TestReadOnlyFolderIsNamed(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts a process")
-	}
 	c := newCluster(t, manifest{})
 	dir := mountSmall(t, "ro,size=1m")
 	out, code := c.runNode(20*time.Second, "n1", dir)
@@ -47,9 +44,6 @@ func TestReadOnlyFolderIsNamed(t *testing.T) {
 // no reserve, and are read-only after a restart.
 func TestCommandsWorkOnAFullDisk(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts real nodes")
-	}
 	c := newClusterOn(t, "size=150m", manifest{})
 	small := c.dir
 	c.run("apply", "-f", "cluster.yaml", "--wait")

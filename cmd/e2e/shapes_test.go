@@ -19,9 +19,6 @@ import (
 // two of its nodes are down.
 func TestOneAndFiveNodes(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts real clusters")
-	}
 	for _, nodes := range []int{1, 5} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			c := newCluster(t, manifest{nodes: nodes})
@@ -56,9 +53,6 @@ func TestOneAndFiveNodes(t *testing.T) {
 // only some of the nodes is not implemented.
 func TestFewerReplicasThanNodesAreRefused(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts a process")
-	}
 	c := newCluster(t, manifest{nodes: 5, spec: "  replicationFactor: 3\n"})
 	_, problem, err := c.try("up", "-f", "cluster.yaml")
 	if err == nil || !strings.Contains(problem, "replicationFactor") || !strings.Contains(problem, "not supported yet") {
@@ -69,19 +63,16 @@ func TestFewerReplicasThanNodesAreRefused(t *testing.T) {
 // Nodes can listen on an address other than 127.0.0.1.
 func TestOtherHostAndPorts(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
-	c := newCluster(t, manifest{host: "127.0.0.7"})
+	c := newCluster(t, manifest{host: "127.0.0.7", derivedPorts: true})
 	c.start()
 	c.run("pub", "shape", "there")
 	if got := c.run("history", "shape", "--node", "n2", "-o", "value"); got != "there\n" {
 		t.Errorf("the history is %q", got)
 	}
-	if proctest.IsFree("127.0.0.7", c.port["n1"]) {
+	if proctest.IsFree("127.0.0.7", c.node["n1"].Port) {
 		t.Error("no node listens on 127.0.0.7")
 	}
-	if !proctest.IsFree("127.0.0.1", c.port["n1"]) {
+	if !proctest.IsFree("127.0.0.1", c.node["n1"].Port) {
 		t.Error("a node listens on 127.0.0.1 as well")
 	}
 }
@@ -90,9 +81,6 @@ func TestOtherHostAndPorts(t *testing.T) {
 // pids, and restarts them if they exit.
 func TestUpOverACrashedRun(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
 	c := newCluster(t, manifest{})
 	c.start()
 	c.run("pub", "shape", "before")
@@ -100,9 +88,7 @@ func TestUpOverACrashedRun(t *testing.T) {
 	for _, node := range c.names {
 		pids[node] = c.pid(node)
 	}
-	c.up.Process.Kill()
-	c.up.Wait()
-	c.up = nil
+	c.killController()
 	// Publishing works while there is no controller.
 	address := strings.Join(c.addresses(c.names...), ",")
 	c.run("pub", "shape", "between", "--nodes", address)
@@ -128,12 +114,7 @@ func TestUpOverACrashedRun(t *testing.T) {
 	if err := syscall.Kill(pids["n2"], syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 30*time.Second, "n2 was started again", func() error {
-		if pid := c.pid("n2"); pid == pids["n2"] {
-			return fmt.Errorf("it still has pid %d", pid)
-		}
-		return nil
-	})
+	c.awaitRestart("n2", pids["n2"])
 	c.awaitReady(c.names...)
 	if got := c.run("history", "shape", "-o", "value"); got != "before\nbetween\n" {
 		t.Errorf("the history is %q", got)
@@ -163,10 +144,7 @@ func (c *cluster) runNode(limit time.Duration, node, dataRoot string) (output st
 // the other process is not affected.
 func TestLockedFolderIsNamed(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
-	c := newCluster(t, manifest{})
+	c := newCluster(t, manifest{nodes: 1})
 	c.start()
 	out, code := c.runNode(20*time.Second, "n1", ".data")
 	if code == 0 || !strings.Contains(out, filepath.Join(c.dir, ".data", "n1")) {
@@ -182,9 +160,6 @@ func TestLockedFolderIsNamed(t *testing.T) {
 // one other node.
 func TestErasedFolderIsReplaced(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts a real cluster")
-	}
 	c := newCluster(t, manifest{})
 	c.start()
 	c.run("pub", "shape", "before")

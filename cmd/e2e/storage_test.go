@@ -20,7 +20,6 @@ var smallSegments = manifest{spec: "  segmentSize: 1MiB\n"}
 
 func TestDeletingATopicFreesItsSpace(t *testing.T) {
 	t.Parallel()
-	need(t)
 	c := newCluster(t, smallSegments)
 	c.start()
 	kept, large := longLived(), &feed{topic: "large", size: 16 << 10, burst: 8, every: 5 * time.Millisecond}
@@ -41,7 +40,6 @@ func TestDeletingATopicFreesItsSpace(t *testing.T) {
 
 func TestFollowerBehindTheLogCatchesUpUnderLoad(t *testing.T) {
 	t.Parallel()
-	need(t)
 	c := newCluster(t, smallSegments)
 	c.start()
 	kept, expiring := longLived(), shortLived()
@@ -61,7 +59,6 @@ func TestFollowerBehindTheLogCatchesUpUnderLoad(t *testing.T) {
 
 func TestErasedNodeIsRebuiltAfterSegmentsWereFreed(t *testing.T) {
 	t.Parallel()
-	need(t)
 	c := newCluster(t, smallSegments)
 	c.start()
 	kept, expiring := longLived(), shortLived()

@@ -53,8 +53,7 @@ func (s *subscriber) output() (messages []string, reading string) {
 
 func TestTwoTerminalsShareATopic(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, manifest{})
-	c.start()
+	c := startScratch(t, 3)
 	c.run("create", "topic", "jobs", "--partitions", "2")
 	published := 0
 	// publish sends a message to each of the two partitions, and waits until the consumer group has

@@ -7,9 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -68,7 +66,7 @@ func (c *cluster) roamingClient(o client.Options, node string) *client.Client {
 
 // kafkaFlow uses a Kafka client whose only bootstrap server is one node.
 func (c *cluster) kafkaFlow(node string) *flow {
-	cl, err := newFranz(net.JoinHostPort(c.host, strconv.Itoa(c.port[node]+300)), kgo.ConsumeTopics("kafka"), kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(0))
+	cl, err := newFranz(c.broker(node), kgo.ConsumeTopics("kafka"), kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(0))
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -93,7 +91,7 @@ func (c *cluster) kafkaFlow(node string) *flow {
 // httpFlow uses the controller. Its stream is one request, which must stay open.
 func (c *cluster) httpFlow() *flow {
 	request := func(ctx context.Context, method, path, body string, read func(io.Reader) error) error {
-		r, err := http.NewRequestWithContext(ctx, method, fmt.Sprintf("http://127.0.0.1:%d/topics/http/%s", c.gateway, path), strings.NewReader(body))
+		r, err := http.NewRequestWithContext(ctx, method, c.url("/topics/http/"+path), strings.NewReader(body))
 		if err != nil {
 			return err
 		}

@@ -78,9 +78,7 @@ func (v *verdict) mustPass(t *testing.T) {
 // replica then has exactly the acknowledged messages.
 func TestVerify(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts real processes")
-	}
+	need(t)
 	dir := t.TempDir()
 	args := []string{"--duration", "20s", "--rate", "1000", "--report", "run.html", "--plays", "leader-returns-last,stale-leader,lost-responses,restart-all,kill"}
 	if seed != 0 {
@@ -101,8 +99,7 @@ func TestVerify(t *testing.T) {
 
 func TestVerifyLeavesNothingBehind(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, manifest{nodes: 1, spec: "  allowFaults: true\n"})
-	c.start()
+	c := startScratch(t, 1)
 	c.run("pub", "orders", "tea")
 	c.write("fault.yaml", "apiVersion: wiber.dev/v1alpha1\nkind: Fault\nmetadata: {name: own}\nspec: {action: DropResponse, topic: orders, duration: 10m}\n")
 	c.run("apply", "-f", "fault.yaml")
@@ -111,7 +108,7 @@ func TestVerifyLeavesNothingBehind(t *testing.T) {
 	result := startVerify(t, cmd)
 	eventually(t, time.Minute, "a fault of verify has had an effect", func() error {
 		var faults v1alpha1.FaultList
-		err := getJSON(fmt.Sprintf("http://127.0.0.1:%d/apis/wiber.dev/v1alpha1/faults", c.gateway), &faults)
+		err := getJSON(c.url("/apis/wiber.dev/v1alpha1/faults"), &faults)
 		for _, f := range faults.Items {
 			if f.Name != "own" && f.Status.Hits > 0 {
 				return nil
@@ -138,8 +135,7 @@ func TestVerifyWithoutFaults(t *testing.T) {
 	if _, stderr, err := c.try("verify", "--existing", "--plays", "kill"); err == nil || !strings.Contains(stderr, "does not have spec.allowFaults") {
 		t.Errorf("a play without allowFaults: %v: %s", err, stderr)
 	}
-	kafka := fmt.Sprintf("127.0.0.1:%d", c.port["n1"]+v1alpha1.KafkaPortOffset)
-	for target, unchecked := range map[string]string{"--existing": "No faults were injected", "--bootstrap=" + kafka: "diverged, stale, crash"} {
+	for target, unchecked := range map[string]string{"--existing": "No faults were injected", "--bootstrap=" + c.broker("n1"): "diverged, stale, crash"} {
 		v := startVerify(t, c.command("verify", target, "--duration", "1s", "--rate", "200"))()
 		if v.mustPass(t); !strings.Contains(strings.Join(v.Unchecked, "\n"), unchecked) {
 			t.Errorf("%s does not say what it left out: %s", target, v)

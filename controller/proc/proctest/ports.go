@@ -5,13 +5,20 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"strconv"
+	"syscall"
 )
 
 // FreePorts reserves ports for a cluster on host. Node i gets the client port base+i, and derives
 // its other ports by adding 100, 200 and 300. A controller can use port base+9 on 127.0.0.1. All
 // these ports are free, and no other test gets them until held is closed.
 func FreePorts(host string, nodes int) (base int, held io.Closer, err error) {
+	// A new process has copies of all sockets until it calls exec, and would keep a probed port in use.
+	if runtime.GOOS == "linux" { // on macOS, opening a socket takes this lock again
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
 	for range 1000 {
 		base, held, err := reserve()
 		if err != nil {
