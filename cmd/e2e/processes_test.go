@@ -243,7 +243,9 @@ func TestProcessesAreKilledAtRandom(t *testing.T) {
 			}
 		}
 	}
-	for end := clock.Mono() + time.Duration(killSeconds)*time.Second; clock.Mono() < end; {
+	// A slow machine has so few rounds that chance may spare the controller or all nodes.
+	killed := func() bool { return nodesKilled > 0 && controllersKilled > 0 }
+	for end := clock.Mono() + time.Duration(killSeconds)*time.Second; clock.Mono() < end || !killed() && clock.Mono() < end+busy*time.Minute; {
 		switch random.IntN(8) {
 		case 0, 1, 2:
 			killNode(syscall.SIGKILL)
@@ -313,7 +315,7 @@ func TestProcessesAreKilledAtRandom(t *testing.T) {
 	}
 	fmt.Printf("killed for %d s: seed=%d nodes=%d controllers=%d acked=%d (%d during the kills) unknown=%d\n",
 		killSeconds, number, nodesKilled, controllersKilled, result.Counts.Acknowledged, ackedDuringKills, result.Counts.Unknown)
-	if nodesKilled == 0 || controllersKilled == 0 || ackedDuringKills == 0 {
+	if !killed() || ackedDuringKills == 0 {
 		t.Error("the run proves nothing: it acknowledged or killed nothing")
 	}
 	c.run("down")
