@@ -125,27 +125,46 @@ func setUpScript(env *testscript.Env) error {
 			return err
 		}
 	}
-	env.Defer(func() { endProcessesIn(env.WorkDir) })
+	env.Defer(func() {
+		if left := endProcessesIn(env.WorkDir); len(left) > 0 {
+			env.T().Fatal("processes are still running: ", left)
+		}
+	})
 	return nil
 }
 
-// endProcessesIn kills the controllers and nodes that a script has left running. It recognizes them
-// by the script's folder in their command lines.
-func endProcessesIn(folder string) {
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return
+// endProcessesIn kills the controllers and nodes that a script has left running, and returns those
+// that do not exit. A controller may start a node just before it is killed, so one pass is not enough.
+func endProcessesIn(folder string) (left []int) {
+	clock := timesvc.NewSystem(timesvc.Skew{})
+	for left = processesIn(folder); len(left) > 0 && clock.Mono() < time.Minute; left = processesIn(folder) {
+		for _, pid := range left {
+			syscall.Kill(pid, syscall.SIGKILL)
+		}
+		_ = pause(context.Background(), clock, 20*time.Millisecond)
 	}
+	return left
+}
+
+// processesIn returns the processes that have a folder in their command lines. The working directory
+// counts too, because the command line of a process is empty for a moment while it starts.
+func processesIn(folder string) (pids []int) {
+	entries, _ := os.ReadDir("/proc")
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
 		if err != nil || pid == os.Getpid() {
 			continue
 		}
-		arguments, err := os.ReadFile(filepath.Join("/proc", e.Name(), "cmdline"))
-		if err == nil && strings.Contains(string(arguments), folder+string(filepath.Separator)) {
-			syscall.Kill(pid, syscall.SIGKILL)
+		text, err := os.ReadFile(filepath.Join("/proc", e.Name(), "cmdline"))
+		where := string(text)
+		if err == nil && where == "" {
+			where, _ = os.Readlink(filepath.Join("/proc", e.Name(), "cwd"))
+		}
+		if strings.Contains(where+"/", folder+"/") {
+			pids = append(pids, pid)
 		}
 	}
+	return pids
 }
 
 // eventually is a script command that runs a program repeatedly until the program succeeds and its
@@ -171,11 +190,13 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 		if cmd.Path, err = lookPath(ts, args[2]); err != nil {
 			ts.Fatalf("%v", err)
 		}
+		began := clock.Mono()
 		out, err = cmd.CombinedOutput()
 		if pattern.Match(out) != neg && err == nil {
 			return
 		}
-		ts.Check(pause(context.Background(), clock, 50*time.Millisecond))
+		// Each attempt starts a process, so a long wait or a busy machine gets fewer of them.
+		ts.Check(pause(context.Background(), clock, min(max(50*time.Millisecond, clock.Mono()-began, began/4), 300*time.Millisecond)))
 	}
 	ts.Fatalf("timed out after %s waiting for %q; the last output is\n%s", limit, args[1], out)
 }
