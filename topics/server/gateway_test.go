@@ -3,6 +3,7 @@ package server
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -37,6 +38,7 @@ type door struct {
 	t    *testing.T
 	fake *backendtest.Fake
 	url  string
+	http *http.Client // nil means http.DefaultClient
 	end  context.CancelFunc
 	done chan error
 }
@@ -72,6 +74,14 @@ func newDoor(t *testing.T) *door {
 	return d
 }
 
+// doorInBubble runs a test of timeouts in a synctest bubble, where a stalled machine causes none.
+func doorInBubble(t *testing.T, test func(t *testing.T, d *door)) {
+	t.Helper()
+	inBubble(t, Options{}, func(t *testing.T, b *bubble) {
+		test(t, &door{t: t, fake: b.fake, url: "http://localhost", http: b.http})
+	})
+}
+
 // ask sends a request, and returns the status, body and header of the response. kind is the
 // request's Content-Type, and header has further header names and values in pairs.
 func (d *door) ask(method, path, kind, body string, header ...string) (int, string, http.Header) {
@@ -89,7 +99,7 @@ func (d *door) ask(method, path, kind, body string, header ...string) (int, stri
 		}
 		r.Header.Set(header[i], header[i+1])
 	}
-	resp, err := http.DefaultClient.Do(r)
+	resp, err := cmp.Or(d.http, http.DefaultClient).Do(r)
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -370,31 +380,29 @@ func TestRefusalsOverHTTP(t *testing.T) {
 // written. If a leader may have accepted the publish, it gets TIMEOUT, which means that the outcome
 // is unknown. A read that cannot reach a majority gets NO_QUORUM.
 func TestTimeoutsOverHTTP(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for real timeouts")
-	}
 	t.Parallel()
-	d := newDoor(t)
-	d.fake.OnEnsure(func(context.Context, string) error { return wire.Errorf(wire.NoQuorum, "no leader") })
-	status, body, header := d.ask("POST", "/topics/t/messages?timeout=300ms", "", "x")
-	if status != 503 || code(body) != "NO_QUORUM" || header.Get("Retry-After") == "" {
-		t.Errorf("no leader: %d %s", status, body)
-	}
-	d.fake.OnEnsure(nil)
-	if status, body, _ := d.ask("POST", "/topics/t/messages", "", "x"); status != 200 {
-		t.Fatal(status, body)
-	}
-	d.fake.Hold()
-	if status, body, _ := d.ask("POST", "/topics/t/messages?timeout=300ms", "", "x"); status != 504 || code(body) != "TIMEOUT" {
-		t.Errorf("unknown outcome: %d %s", status, body)
-	}
-	d.fake.Release()
-	d.fake.OnBarrier(func(context.Context, wire.Consistency, []backend.MinIndex) error {
-		return wire.Errorf(wire.NoQuorum, "no majority")
+	doorInBubble(t, func(t *testing.T, d *door) {
+		d.fake.OnEnsure(func(context.Context, string) error { return wire.Errorf(wire.NoQuorum, "no leader") })
+		status, body, header := d.ask("POST", "/topics/t/messages?timeout=300ms", "", "x")
+		if status != 503 || code(body) != "NO_QUORUM" || header.Get("Retry-After") == "" {
+			t.Errorf("no leader: %d %s", status, body)
+		}
+		d.fake.OnEnsure(nil)
+		if status, body, _ := d.ask("POST", "/topics/t/messages", "", "x"); status != 200 {
+			t.Fatal(status, body)
+		}
+		d.fake.Hold()
+		if status, body, _ := d.ask("POST", "/topics/t/messages?timeout=300ms", "", "x"); status != 504 || code(body) != "TIMEOUT" {
+			t.Errorf("unknown outcome: %d %s", status, body)
+		}
+		d.fake.Release()
+		d.fake.OnBarrier(func(context.Context, wire.Consistency, []backend.MinIndex) error {
+			return wire.Errorf(wire.NoQuorum, "no majority")
+		})
+		if status, body, _ := d.ask("GET", "/topics/t/messages", "", ""); status != 503 || code(body) != "NO_QUORUM" {
+			t.Errorf("a read without a majority: %d %s", status, body)
+		}
 	})
-	if status, body, _ := d.ask("GET", "/topics/t/messages", "", ""); status != 503 || code(body) != "NO_QUORUM" {
-		t.Errorf("a read without a majority: %d %s", status, body)
-	}
 }
 
 func (d *door) dial(path string) *websocket.Conn {
@@ -837,24 +845,22 @@ func TestAStreamClientThatDoesNotReadIsDisconnected(t *testing.T) {
 // If an error occurs while a history is sent, the server breaks the connection, so that the
 // response does not look complete.
 func TestAnIncompleteHistoryBreaksTheConnection(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for real timeouts")
-	}
 	t.Parallel()
-	d := newDoor(t)
-	big := strings.Repeat("x", 100_000)
-	for range 10 {
-		if status, body, _ := d.ask("POST", "/topics/t/messages", "", big); status != 200 {
-			t.Fatal(body)
+	doorInBubble(t, func(t *testing.T, d *door) {
+		big := strings.Repeat("x", 100_000)
+		for range 10 {
+			if status, body, _ := d.ask("POST", "/topics/t/messages", "", big); status != 200 {
+				t.Fatal(body)
+			}
 		}
-	}
-	d.fake.Damage("t", 0, 7)
-	resp, err := http.Get(d.url + "/topics/t/messages")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	if b, err := io.ReadAll(resp.Body); err == nil {
-		t.Errorf("%d: a complete response of %d bytes: …%s", resp.StatusCode, len(b), b[max(0, len(b)-50):])
-	}
+		d.fake.Damage("t", 0, 7)
+		resp, err := d.http.Get(d.url + "/topics/t/messages")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		if b, err := io.ReadAll(resp.Body); err == nil {
+			t.Errorf("%d: a complete response of %d bytes: …%s", resp.StatusCode, len(b), b[max(0, len(b)-50):])
+		}
+	})
 }

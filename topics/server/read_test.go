@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -295,18 +296,20 @@ func (b slowBack) ReadBack(s topics.Stream, until uint64, maxBytes int) ([]topic
 // ReadTimeout limits only the wait for other nodes. If a HISTORY takes longer than that because the
 // disk is slow, it must not fail with NO_QUORUM.
 func TestASlowSearchIsNotNoQuorum(t *testing.T) {
-	st := newStory(t, func(o *Options) {
-		o.ReadTimeout = 50 * time.Millisecond
-		o.Backend = slowBack{o.Backend.(*backendtest.Fake), 40 * time.Millisecond}
+	synctest.Test(t, func(t *testing.T) {
+		fake := backendtest.New()
+		makeTopics(t, fake, 2, "a")
+		fake.Append("a", 0, oneRecord(t, "x"))
+		fake.Append("a", 1, oneRecord(t, "y"))
+		conn := pipeStory(t, fake, func(o *Options) {
+			o.ReadTimeout, o.Backend = 50*time.Millisecond, slowBack{fake, 40 * time.Millisecond}
+		})
+		go func() { _, _ = io.WriteString(conn, "HISTORY a last=1\n") }()
+		lines := bufio.NewScanner(conn)
+		if lines.Scan(); !lines.Scan() || !strings.HasPrefix(lines.Text(), "MSG a/1 ") {
+			t.Errorf("heard %q after the greeting", lines.Text())
+		}
 	})
-	st.hear("", 1)
-	_ = st.event([]string{"topic", "a", "2"})
-	st.say("", "PUB a/0 x", "PUB a/1 y")
-	st.hear("", 2)
-	st.say("", "HISTORY a last=1")
-	if got := st.hear("", 1); !strings.HasPrefix(got[0], "MSG a/1 ") {
-		t.Errorf("heard %q", got)
-	}
 }
 
 // lagging is a node that is behind. Until it catches up with the leader, it lacks the last message

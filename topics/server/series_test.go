@@ -64,40 +64,38 @@ func TestLinesKeepTheirOrder(t *testing.T) {
 // If a message fails, no later message of its partition is stored. Repeating the request with an id
 // stores the missing messages in order.
 func TestARequestWithAFailedMessageCanBeRepeated(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for real timeouts")
-	}
 	t.Parallel()
-	d := newDoor(t)
-	const path, kind = "/topics/t/messages?id=import&timeout=500ms", "application/x-ndjson"
-	if status, body, _ := d.ask("POST", "/topics/t/messages", "", "0"); status != 200 {
-		t.Fatal(status, body)
-	}
-	d.fake.Hold()
-	go func() {
-		d.fake.WaitHeld(4)
-		d.fake.ReleaseOne(0)
-	}()
-	status, a := d.series(path, kind, "1\n2\n3\n4\n")
-	if status != 500 || a.Error.Code != "PARTIAL" || !strings.HasPrefix(a.Error.Message, "1 of 4 messages were acknowledged; message 2 failed: TIMEOUT") ||
-		len(a.Messages) != 4 || a.Messages[0].Offset != 1 || a.Messages[1].Error.Code != "TIMEOUT" {
-		t.Errorf("one is stored: %d %+v", status, a)
-	}
-	if status, a = d.series("/topics/t/messages?timeout=300ms", kind, "8\n9\n"); status != 504 || a.Error.Code != "TIMEOUT" {
-		t.Errorf("none has an answer: %d %+v", status, a)
-	}
-	d.fake.Release()
-	if status, a = d.series(path, kind, "1\n2\n3\n4\n"); status != 200 || !a.Messages[0].Duplicate {
-		t.Errorf("again: %d %+v", status, a)
-	}
-	if got := strings.Join(values(d.history("/topics/t/messages")), ""); !strings.Contains(got, "1234") || strings.Count(got, "2") != 1 {
-		t.Errorf("stored are %s", got)
-	}
-	d.fake.OnEnsure(func(_ context.Context, name string) error { return wire.Errorf(wire.NoQuorum, "no leader") })
-	if status, a := d.series("/topics/new/messages?timeout=300ms", kind, "1\n2\n"); status != 503 || a.Error.Code != "NO_QUORUM" {
-		t.Errorf("no leader: %d %+v", status, a)
-	}
-	d.fake.OnEnsure(nil)
+	doorInBubble(t, func(t *testing.T, d *door) {
+		const path, kind = "/topics/t/messages?id=import&timeout=500ms", "application/x-ndjson"
+		if status, body, _ := d.ask("POST", "/topics/t/messages", "", "0"); status != 200 {
+			t.Fatal(status, body)
+		}
+		d.fake.Hold()
+		go func() {
+			d.fake.WaitHeld(4)
+			d.fake.ReleaseOne(0)
+		}()
+		status, a := d.series(path, kind, "1\n2\n3\n4\n")
+		if status != 500 || a.Error.Code != "PARTIAL" || !strings.HasPrefix(a.Error.Message, "1 of 4 messages were acknowledged; message 2 failed: TIMEOUT") ||
+			len(a.Messages) != 4 || a.Messages[0].Offset != 1 || a.Messages[1].Error.Code != "TIMEOUT" {
+			t.Errorf("one is stored: %d %+v", status, a)
+		}
+		if status, a = d.series("/topics/t/messages?timeout=300ms", kind, "8\n9\n"); status != 504 || a.Error.Code != "TIMEOUT" {
+			t.Errorf("none has an answer: %d %+v", status, a)
+		}
+		d.fake.Release()
+		if status, a = d.series(path, kind, "1\n2\n3\n4\n"); status != 200 || !a.Messages[0].Duplicate {
+			t.Errorf("again: %d %+v", status, a)
+		}
+		if got := strings.Join(values(d.history("/topics/t/messages")), ""); !strings.Contains(got, "1234") || strings.Count(got, "2") != 1 {
+			t.Errorf("stored are %s", got)
+		}
+		d.fake.OnEnsure(func(_ context.Context, name string) error { return wire.Errorf(wire.NoQuorum, "no leader") })
+		if status, a := d.series("/topics/new/messages?timeout=300ms", kind, "1\n2\n"); status != 503 || a.Error.Code != "NO_QUORUM" {
+			t.Errorf("no leader: %d %+v", status, a)
+		}
+		d.fake.OnEnsure(nil)
+	})
 }
 
 // An HTTP request with several messages, one on each line, also works for a topic that was deleted

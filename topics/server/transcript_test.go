@@ -141,7 +141,7 @@ func (st *story) conn(name string) *peer {
 			st.t.Fatal(err)
 		}
 		// This deadline is reached only if the server hangs.
-		_ = conn.SetDeadline(timesvc.NewSystem(timesvc.Skew{}).Now().Add(20 * time.Second))
+		_ = conn.SetDeadline(timesvc.NewSystem(timesvc.Skew{}).Now().Add(2 * time.Minute))
 		c = &peer{conn, bufio.NewReader(conn)}
 		st.conns[name] = c
 	}
