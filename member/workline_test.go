@@ -122,6 +122,7 @@ func TestNodesLogTheirWork(t *testing.T) {
 	if outputs["n3"].has("client") {
 		t.Error("n3 has no clients, and its log says otherwise")
 	}
+	readAt(t, c, "n3", "orders") // otherwise n3 may store earlier messages after its restart
 	if err := nodes["n3"].end(t); err != nil {
 		t.Fatal(err)
 	}
