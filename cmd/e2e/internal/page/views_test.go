@@ -68,9 +68,7 @@ func TestPageShowsTheStatusOfNodes(t *testing.T) {
 	} {
 		b.AwaitText(selector, text)
 	}
-	if got := browser.Ask[int](b, "document.querySelectorAll('.picture .link.broken').length"); got != 1 {
-		t.Errorf("%d links are drawn broken", got)
-	}
+	b.Await("one link is drawn broken", "document.querySelectorAll('.picture .link.broken').length === 1")
 
 	// After a node has exited, the page shows a countdown to the node's next start.
 	f.change(1, object{"phase": "Restarting", "pid": 0, "nextStart": now.Add(30e9)})
