@@ -34,7 +34,7 @@ type bench struct {
 }
 
 func newBench(b *testing.B, wrap func(b *bench, node string) []string) *bench {
-	m := &bench{cluster: newCluster(b, manifest{}), b: b, nodes: map[string]*exec.Cmd{}, size: measureBytes}
+	m := &bench{cluster: newCluster(b, manifest{derivedPorts: true}), b: b, nodes: map[string]*exec.Cmd{}, size: measureBytes}
 	if wrap != nil {
 		m.wrap = func(node string) []string { return wrap(m, node) }
 	}

@@ -99,7 +99,8 @@ type manifest struct {
 	host  string // default: 127.0.0.1
 	spec  string // additional lines of the spec, each indented by two spaces
 	// derivedPorts gives the nodes consecutive client ports, and leaves their other ports to the
-	// defaults. Only a few clusters on a machine can have such ports at the same time.
+	// defaults, which --nodes assumes for commands that use HTTP or Kafka. Only a few dozen clusters
+	// on a machine can have such ports at the same time.
 	derivedPorts bool
 }
 

@@ -118,7 +118,7 @@ func TestReleasedClusterIsUpgradedAndScaled(t *testing.T) {
 
 func TestScaleWithoutAController(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, manifest{nodes: 4})
+	c := newCluster(t, manifest{nodes: 4, derivedPorts: true})
 	c.declare("n1", "n2", "n3")
 	for _, name := range c.names {
 		c.startByHand(name)
