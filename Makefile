@@ -142,7 +142,7 @@ verify: ## "wiberctl verify" with many seeds, a line for each: FIRST=1 SEEDS=40 
 	WIBER_VERIFY_FIRST=$(FIRST) WIBER_VERIFY_SEEDS=$(SEEDS) WIBER_VERIFY_SECONDS=$(SECONDS) $(GO) test -tags long -count=1 -v -timeout 0 -parallel $(PARALLEL) -run '^TestVerifySeeds$$' ./cmd/e2e
 
 .PHONY: verify-planted
-verify-planted: ## "wiberctl verify" finds each of 11 planted bugs within 3 seeds, PARALLEL=4 at a time
+verify-planted: ## "wiberctl verify" finds each of 13 planted bugs within 3 seeds, PARALLEL=4 at a time
 	$(GO) test -tags long -count=1 -v -timeout 30m -parallel $(PARALLEL) -run '^TestVerifyFindsPlantedBugs$$' ./cmd/e2e
 
 .PHONY: kill

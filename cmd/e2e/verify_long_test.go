@@ -44,6 +44,8 @@ func TestVerifyFindsPlantedBugs(t *testing.T) {
 		{planted.ResumeSkipsOne, "delivery", "restart-all"},
 		{planted.CommitBeforeSaved, "commit", "leader-returns-last"},
 		{planted.AckBeforeFsync, "crash", "leader-returns-last"},
+		{planted.TombstoneDroppedAtOnce, "compaction", "quiet"},
+		{planted.CursorNotSaved, "stuck", "restart-all"},
 	} {
 		t.Run(c.bug, func(t *testing.T) {
 			t.Parallel()
