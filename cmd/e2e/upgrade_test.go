@@ -88,9 +88,11 @@ func TestRolloutFinish(t *testing.T) {
 	c.controlWith(wiberctl)
 	c.awaitStatusLine("Feature level: 1; restart n1, n2, n3 with the program that supports level 6")
 	c.refusesToFinish("n1: it supports only level 1")
+	c.refusesCompaction()
 	c.run("restart", "n1")
 	c.run("restart", "n2")
 	c.refusesToFinish("n3 supports only level 1")
+	c.refusesCompaction()
 	c.refusesToFinish("n3 supports only level 1", "--without", "n3")
 	c.awaitStatusLine("Feature level: 1; restart n3 with the program that supports level 6")
 	c.run("stop", "n3")
@@ -176,6 +178,25 @@ func (c *cluster) refusesToFinish(reason string, flags ...string) {
 			c.t.Fatalf("rollout finish %v succeeded: %s", flags, out)
 		}
 		if !strings.Contains(stderr, reason) {
+			return errors.New(stderr)
+		}
+		return nil
+	})
+}
+
+// refusesCompaction checks that a compacted topic is refused with the command that raises the level.
+func (c *cluster) refusesCompaction() {
+	c.t.Helper()
+	path := filepath.Join(c.t.TempDir(), "state.yaml")
+	if err := os.WriteFile(path, []byte("{apiVersion: wiber.dev/v1alpha1, kind: Topic, metadata: {name: state}, spec: {compaction: {policy: Compact}}}"), 0o644); err != nil {
+		c.t.Fatal(err)
+	}
+	eventually(c.t, 30*time.Second, "the refusal of a compacted topic", func() error {
+		out, stderr, err := c.try("apply", "-f", path)
+		if err == nil {
+			c.t.Fatalf("a compacted topic was created: %s", out)
+		}
+		if !strings.Contains(stderr, `then run "wiberctl rollout finish"`) {
 			return errors.New(stderr)
 		}
 		return nil
