@@ -26,6 +26,7 @@ func TestCompactedTopicNeedsKeysInTheTextProtocol(t *testing.T) {
 	st.hear("", 1)
 	putCompacted(t, st.fake)
 	for _, x := range []struct{ request, want string }{
+		{"PUBN state/0 1 restore=0,5000,1,1\nx", "+ACK"}, // a backup may have messages from before the policy
 		{"PUBN state 1 key=k\nx", "+ACK"},
 		{"PUB state x", "-ERR SYNTAX " + needsAKey},
 		{"PUBN state 1 id=a\nx", "-ERR SYNTAX " + needsAKey},
