@@ -11,8 +11,8 @@ import (
 // The records keep their offset deltas, so the result may have gaps. It ends at its last record, has
 // the codec of b, and has no producer. Keep does not change b, and may return b itself.
 //
-// keep is called once for each record, in order. The Record has no Headers, and its bytes are valid
-// only during the call. The error wraps ErrCorrupt, ErrUnsupported or ErrTooLarge.
+// keep is called once for each record, in order. The Record and its bytes are valid only during the
+// call. The error wraps ErrCorrupt, ErrUnsupported or ErrTooLarge.
 func Keep(b Batch, keep func(*Record) bool) (Batch, error) {
 	if err := CheckWithGaps(b); err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func selectRecords(room, p []byte, base int64, keep func(*Record) bool) selectio
 	moved := false
 	for at := 0; at < len(p); {
 		body, rest, _ := splitRecord(p[at:])
-		_, _ = parseRecord(body, &r, false)
+		_, _ = parseRecord(body, &r, true)
 		r.Timestamp += base
 		start := at
 		if at = len(p) - len(rest); !keep(&r) {

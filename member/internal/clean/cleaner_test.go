@@ -228,6 +228,20 @@ func TestUnansweredCopiesAreLimited(t *testing.T) {
 	}
 }
 
+func TestAStepCountsDecompressedBytes(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, Limits{StepBytes: 20_000}, topics.Compaction{})
+	for i := range byte(10) {
+		m.publish(batch.Record{Key: []byte{i}, Value: make([]byte, 100_000)}, batch.Record{}, batch.Record{})
+	}
+	steps := 1
+	for ; m.cleaner.Step(); steps++ {
+	}
+	if m.Cleaning(stream).Bytes > 20_000 || steps < 19 {
+		t.Errorf("%d steps, want one for each batch that is decompressed", steps)
+	}
+}
+
 func TestAPassTakesMoreWhileItsWritersAreAhead(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, Limits{StepBytes: 1, DirtyBytes: 5000, UnansweredBytes: 1000, CatchUpBytes: 4000}, topics.Compaction{})
@@ -274,7 +288,9 @@ func TestAnUnreadableBatchStopsItsPartition(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, Limits{}, topics.Compaction{})
 	m.put("aabbc")
-	m.ranges[1].Batch[22] = 1 // the records are not gzip
+	b := batch.Batch(m.ranges[1].Batch)
+	b[22] = 1                             // the codec is gzip, but the records are not
+	b.SetProducer(batch.Producer{ID: -1}) // corrects the checksum
 	m.run(0)
 	read := m.cleaner.Counters().ReadBytes
 	m.put("c")

@@ -52,8 +52,9 @@ func (p *partition) probe(state topics.Cleaning, stepBytes int) error {
 	}
 	if from := *p.unreadable; from >= state.First {
 		ranges, err := p.shard.ReadRanges(p.Stream, from, stepBytes)
-		if len(ranges) > 0 && err == nil {
-			err = eachKey(&ranges[0], func(*batch.Record, uint64) bool { return true })
+		if len(ranges) > 0 && ranges[0].Batch != nil && err == nil {
+			_, err = batch.Keep(ranges[0].Batch, func(*batch.Record) bool { return false })
+			err = unreadable(&ranges[0], err)
 		}
 		if err != nil {
 			return err

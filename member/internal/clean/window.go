@@ -37,10 +37,11 @@ type window struct {
 	checkEnd   uint64 // checking ends with the range that reaches this offset
 	table      table
 
-	next   uint64               // the offset at which the phase continues
-	ranges []topics.StoredBatch // those from next on that were read already
-	span   topics.Span          // the ranges without survivors that the next copy replaces too
-	stamp  wire.Stamp           // of the last of those ranges
+	next     uint64               // the offset at which the phase continues
+	ranges   []topics.StoredBatch // those from next on that were read already
+	unpacked int                  // bytes of records that this step has processed; a small batch can have 64 MiB
+	span     topics.Span          // the ranges without survivors that the next copy replaces too
+	stamp    wire.Stamp           // of the last of those ranges
 
 	err        error // why the range at next cannot be read
 	refused    atomic.Bool
@@ -79,7 +80,7 @@ func (w *window) step() (busy bool) {
 		w.read()
 	}
 	_, elapsedUS := w.shard.Ages(0)
-	for len(w.ranges) > 0 && !w.blocked() {
+	for w.unpacked = 0; len(w.ranges) > 0 && !w.blocked() && w.unpacked < w.o.StepBytes; {
 		if w.err = w.take(&w.ranges[0], max(elapsedUS, 1)); w.err != nil {
 			w.abandon()
 		}
@@ -153,7 +154,7 @@ func (w *window) fill(r *topics.StoredBatch) (fits bool, err error) {
 		w.table.limit = max(w.o.Keys, batch.Batch(r.Batch).Count()) // a window has at least one batch
 	}
 	fits = true
-	err = eachKey(r, func(rec *batch.Record, offset uint64) bool {
+	err = w.eachKey(r, func(rec *batch.Record, offset uint64) bool {
 		fits = w.table.put(hashKey(rec.Key), offset)
 		return fits
 	})
@@ -164,14 +165,14 @@ func (w *window) check(r *topics.StoredBatch) error {
 	if planted.Bug == planted.WindowNotChecked {
 		return nil
 	}
-	return eachKey(r, func(rec *batch.Record, offset uint64) bool {
+	return w.eachKey(r, func(rec *batch.Record, offset uint64) bool {
 		w.table.update(hashKey(rec.Key), offset)
 		return true
 	})
 }
 
 // eachKey calls f for the records of a range that have a key, until f returns false.
-func eachKey(r *topics.StoredBatch, f func(rec *batch.Record, offset uint64) bool) error {
+func (w *window) eachKey(r *topics.StoredBatch, f func(rec *batch.Record, offset uint64) bool) error {
 	if r.Batch == nil {
 		return nil
 	}
@@ -181,6 +182,7 @@ func eachKey(r *topics.StoredBatch, f func(rec *batch.Record, offset uint64) boo
 			break
 		}
 	}
+	w.unpacked += it.Memory()
 	return unreadable(r, it.Err())
 }
 
@@ -228,6 +230,7 @@ func (w *window) survivors(r *topics.StoredBatch, dropTombstones bool) (kept bat
 	}
 	kept, err = batch.Keep(r.Batch, func(rec *batch.Record) bool {
 		offset := r.Base + uint64(rec.OffsetDelta)
+		w.unpacked += rec.Bytes()
 		switch {
 		case offset < w.start:
 			return false
