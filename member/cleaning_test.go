@@ -151,3 +151,18 @@ func TestATombstoneIsKeptForADayAcrossIdleTimesAndARestart(t *testing.T) {
 		t.Error("the node keeps writing after the tombstone has gone")
 	}
 }
+
+// Otherwise a tombstone that is copied at that moment would be dropped too early.
+func TestElapsedTimeIncludesEntriesThatAreNotApplied(t *testing.T) {
+	t.Parallel()
+	n := startCleaningNode(t, vfstest.NewMem(rand.New(rand.NewPCG(1, 2))), 0)
+	n.configure(topics.Compaction{})
+	n.now += 50 * time.Minute
+	n.Publish(&backend.Publish{Topic: "a", UID: n.stream().UID, Batch: batch.AppendRecord(nil, &batch.Record{}), Done: &answered{}})
+	if w := n.Pump(); w.Append == nil {
+		t.Fatal("no entry was proposed")
+	}
+	if _, us := n.groups.Of(n.stream()).Cleanable().Ages(0); us != 50*60e6 {
+		t.Errorf("the elapsed time is %d µs, want 50 minutes", us)
+	}
+}
