@@ -343,27 +343,28 @@ func (f *fetch) read() (bytes int) {
 		case room <= 0 || bytes > 0 && len(batches) > 0 && len(batches[0].Batch) > room:
 			f.fetchTurn = turn
 			return bytes
-		default:
+		case len(batches) > 0:
 			bytes += f.add(s, batches)
 		}
 	}
 	return bytes
 }
 
-// readSource returns at least one batch of a source that is ready.
+// readSource returns the batches of a source that is ready. There are none only if the shard has just
+// dropped the partition.
 func (f *fetch) readSource(s *source, maxBytes int) ([]topics.StoredBatch, error) {
 	offset := uint64(s.offset)
 	batches, err := f.backend.ReadAtMost(s.stream, offset, maxBytes)
 	if err != nil || len(batches) > 0 && batches[0].Base <= offset {
 		return batches, err
 	}
-	switch first, _, err := f.backend.Bounds(s.stream); {
+	switch first, next, err := f.backend.Bounds(s.stream); {
 	case err != nil:
 		return nil, err
 	case first > offset: // it is not a gap: the messages have just expired
 		s.out.LogStartOffset = int64(first)
 		return nil, errOutOfRange
-	case len(batches) == 0:
+	case len(batches) == 0 && int64(next) >= s.out.HighWatermark:
 		return []topics.StoredBatch{commitMarker(uint64(s.out.HighWatermark)-1, s.epoch)}, nil
 	}
 	return batches, nil

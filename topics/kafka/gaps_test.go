@@ -133,23 +133,30 @@ func TestFetchWaitsAcrossGaps(t *testing.T) {
 	})
 }
 
-// expiring is a node whose messages below an offset expire just before they are read.
-type expiring struct {
+// racing is a node that changes just before each read.
+type racing struct {
 	*node
-	first uint64
+	change func(*node)
 }
 
-func (n expiring) ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error) {
-	n.Trim("orders", s.Partition, n.first)
+func (n racing) ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error) {
+	n.change(n.node)
 	return n.node.ReadAtMost(s, from, maxBytes)
 }
 
-func TestExpiryDuringAFetchIsNotAGap(t *testing.T) {
-	for _, first := range []uint64{1, 2} {
-		serveWith(t, func(o *Options) { o.Backend = expiring{o.Backend.(*node), first} }, func(r *rig) {
+func TestRemovalDuringAFetchIsNotAGap(t *testing.T) {
+	for name, x := range map[string]struct {
+		change func(*node)
+		want   string
+	}{
+		"one batch expires":         {func(n *node) { n.Trim("orders", 0, 1) }, "error 1"},
+		"all batches expire":        {func(n *node) { n.Trim("orders", 0, 2) }, "error 1"},
+		"the shard drops the topic": {func(n *node) { n.Lose("orders", 0, 0) }, "[]"},
+	} {
+		serveWith(t, func(o *Options) { o.Backend = racing{o.Backend.(*node), x.change} }, func(r *rig) {
 			r.Append("orders", 0, records(1, 1))
 			r.Append("orders", 0, records(1, 1))
-			r.equal(fmt.Sprint("first offset ", first), r.dial().fetch(fetchRequest(0, 0)), "error 1 after 0s")
+			r.equal(name, r.dial().fetch(fetchRequest(0, 0)), x.want+" after 0s")
 		})
 	}
 }

@@ -394,3 +394,23 @@ func TestLagWithGaps(t *testing.T) {
 	d.commit(0, 3)
 	d.expect("GET /v1/groups/g", "", 200, `"lag":0,"lagSeconds":0,"members"`)
 }
+
+// A shard may drop a deleted topic before the catalogue does.
+func TestAPartitionThatVanishesIsNotAGap(t *testing.T) {
+	t.Parallel()
+	for _, reverse := range []bool{false, true} {
+		fake := backendtest.New()
+		makeTopics(t, fake, 1, "a")
+		fake.Append("a", 0, oneRecord(t, "x"))
+		s := newTestSession(t, fake)
+		h := newHistory(s, &wire.Request{Topic: wire.TopicSelector{Name: "a"}, Reverse: reverse})
+		if err := h.prepare(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		fake.Lose("a", 0, 0)
+		if out, _ := h.emit(nil); !strings.HasPrefix(string(out), "-ERR INTERNAL ") {
+			t.Errorf("reverse=%v: %s", reverse, out)
+		}
+		s.end()
+	}
+}

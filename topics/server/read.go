@@ -208,8 +208,13 @@ func (r *reader) readChunk() (next uint64, err error) {
 	// Ask for the first unexpired offset. The batches do not show it, because it may be in the middle
 	// of a batch, or in a gap.
 	first, next, err := b.Bounds(r.stream)
-	if err != nil || first <= r.lo {
-		return next, err
+	switch {
+	case err != nil:
+		return 0, err
+	case len(r.batches) == 0 && r.sub == nil && next < r.hi: // the shard has dropped the partition
+		return 0, fmt.Errorf("topic %s/%d: the log has nothing of offsets %d to %d", r.msg.Topic, r.msg.Partition, r.lo, r.hi)
+	case first <= r.lo:
+		return next, nil
 	}
 	expired := r.lo
 	r.lo = first
