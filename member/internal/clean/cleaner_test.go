@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -225,6 +226,27 @@ func TestUnansweredCopiesAreLimited(t *testing.T) {
 	}
 	if m.cleaner.Step(); !woken || len(m.pending) != 4 {
 		t.Fatalf("after three answers: woken %v, %d unanswered copies", woken, len(m.pending))
+	}
+}
+
+func TestAPassCrossesMoreOffsetsThanOneCopyCan(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, Limits{}, topics.Compaction{})
+	m.put("ab")
+	for range 3 { // gaps from a backup
+		gap := topics.StoredBatch{Stamp: m.ranges[0].Stamp, Span: &topics.Span{From: m.state.Next, Count: 3 << 30}}
+		m.ranges, m.state.Next = append(m.ranges, gap), m.state.Next+3<<30
+	}
+	m.put("acd")
+	m.run(0)
+	var got []uint64
+	for _, r := range m.ranges {
+		if r.Batch != nil {
+			got = append(got, r.Base)
+		}
+	}
+	if want := []uint64{1, 9<<30 + 2, 9<<30 + 3, 9<<30 + 4}; !slices.Equal(got, want) || m.state.Cursor != want[3] {
+		t.Errorf("the offsets are %v with the cursor at %d, want %v", got, m.state.Cursor, want)
 	}
 }
 

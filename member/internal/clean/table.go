@@ -4,15 +4,16 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"hash/maphash"
+	"math"
 	"math/bits"
 )
 
 // keyHash is the first 128 bits of a key's SHA-256.
-type keyHash [2]uint64
+type keyHash [16]byte
 
 func hashKey(key []byte) keyHash {
 	sum := sha256.Sum256(key)
-	return keyHash{binary.LittleEndian.Uint64(sum[:]), binary.LittleEndian.Uint64(sum[8:])}
+	return keyHash(sum[:])
 }
 
 // table maps keys to their newest offsets. It is a hash table with linear probing. Unlike a Go map,
@@ -20,19 +21,24 @@ func hashKey(key []byte) keyHash {
 type table struct {
 	slots       []slot
 	keys, limit int
+	base        uint64 // the first offset that was put
 	// seed keeps producers from choosing keys that collide. It affects only the order of the slots.
 	seed maphash.Seed
 }
 
 type slot struct {
-	key  keyHash
-	next uint64 // the offset plus 1, or 0 if the slot is free
+	key   keyHash
+	place uint32 // 1 for the offset table.base, and so on; or free or replaced
 }
 
-const slotBytes = 24
+const (
+	free     = 0
+	replaced = math.MaxUint32 // the key appears again after the window
+)
 
-// Keys returns the Limits.Keys of a table that may use so much memory.
-func Keys(bytes int) int { return (bytes/slotBytes - 1) * 4 / 5 }
+// Keys returns the Limits.Keys of a table that may use so much memory. A key needs 25 bytes, and 3 more
+// while the table grows.
+func Keys(bytes int) int { return bytes / 32 }
 
 // slotsFor returns the size of a table that this number of keys fills to 80%.
 func slotsFor(keys int) int { return keys + keys/4 + 1 }
@@ -41,10 +47,18 @@ func newTable(limit int) table {
 	return table{slots: make([]slot, 1), limit: limit, seed: maphash.MakeSeed()}
 }
 
-// put sets a key's offset. It returns false if the key is new and the table is full.
+// put sets a key's offset. Offsets must ascend. It returns false if the key is new and the table is
+// full, or if the offset is too far from the first one.
 func (t *table) put(key keyHash, offset uint64) bool {
+	if t.keys == 0 {
+		t.base = offset
+	}
+	place := offset - t.base + 1
+	if place >= replaced {
+		return false
+	}
 	s := t.find(key)
-	if s.next == 0 {
+	if s.place == free {
 		if t.keys >= t.limit {
 			return false
 		}
@@ -53,25 +67,27 @@ func (t *table) put(key keyHash, offset uint64) bool {
 			s = t.find(key)
 		}
 	}
-	*s = slot{key, offset + 1}
+	*s = slot{key, uint32(place)}
 	return true
 }
 
-// update sets a key's offset if the table has the key.
-func (t *table) update(key keyHash, offset uint64) {
-	if s := t.find(key); s.next != 0 {
-		s.next = offset + 1
+// replace records that a key has a newer offset than all that were put.
+func (t *table) replace(key keyHash) {
+	if s := t.find(key); s.place != free {
+		s.place = replaced
 	}
 }
 
-// names reports whether offset is the key's offset in the table.
-func (t *table) names(key keyHash, offset uint64) bool { return t.find(key).next == offset+1 }
+// names reports whether an offset that was put is still the key's newest.
+func (t *table) names(key keyHash, offset uint64) bool {
+	return uint64(t.find(key).place) == offset-t.base+1
+}
 
 // find returns the key's slot, or the free one where it belongs.
 func (t *table) find(key keyHash) *slot {
-	i, _ := bits.Mul64(maphash.Comparable(t.seed, key[0]), uint64(len(t.slots)))
+	i, _ := bits.Mul64(maphash.Comparable(t.seed, binary.LittleEndian.Uint64(key[:])), uint64(len(t.slots)))
 	for {
-		if s := &t.slots[i]; s.next == 0 || s.key == key {
+		if s := &t.slots[i]; s.place == free || s.key == key {
 			return s
 		}
 		if i++; i == uint64(len(t.slots)) {
@@ -87,7 +103,7 @@ func (t *table) grow() {
 	}
 	t.slots = make([]slot, size)
 	for _, s := range old {
-		if s.next != 0 {
+		if s.place != free {
 			*t.find(s.key) = s
 		}
 	}

@@ -122,7 +122,7 @@ func (w *window) take(r *topics.StoredBatch, elapsedUS uint64) (err error) {
 	case filling:
 		var fits bool
 		if fits, err = w.fill(r); err == nil && !fits {
-			// The keys of r that are in the table have offsets above the window, so they do no harm.
+			// Keys of r that are in the table already do no harm: checking begins with r.
 			w.end, w.phase = w.next, checking
 			return nil
 		}
@@ -165,8 +165,8 @@ func (w *window) check(r *topics.StoredBatch) error {
 	if planted.Bug == planted.WindowNotChecked {
 		return nil
 	}
-	return w.eachKey(r, func(rec *batch.Record, offset uint64) bool {
-		w.table.update(hashKey(rec.Key), offset)
+	return w.eachKey(r, func(rec *batch.Record, _ uint64) bool {
+		w.table.replace(hashKey(rec.Key))
 		return true
 	})
 }
