@@ -22,11 +22,12 @@ func TestHeldNodeStaysDownUntilStarted(t *testing.T) {
 		t.Skip("simulates minutes")
 	}
 	t.Parallel()
-	for _, end := range []string{"restart", "start", "start of all"} {
+	// The stories differ only in their end, so one of them holds the node for long.
+	for end, held := range map[string]time.Duration{"restart": 10 * time.Minute, "start": 2 * everyResync, "start of all": 2 * everyResync} {
 		story(t, func(t *testing.T, w *world) {
 			w.running(nil)
 			w.hold("n2", 0)
-			w.during(10*time.Minute, "it stays down", func() bool { return w.starts("n2") == 1 && w.status("n2").Reason == "Held" })
+			w.during(held, "it stays down", func() bool { return w.starts("n2") == 1 && w.status("n2").Reason == "Held" })
 			if got := w.eventsOf("n2", v1alpha1.EventHeld); len(got) != 1 || !strings.Contains(got[0], "until it is restarted or started") {
 				t.Errorf("events %q", got)
 			}
@@ -41,7 +42,7 @@ func TestHeldNodeStaysDownUntilStarted(t *testing.T) {
 			w.apply(nil) // an apply does not end the hold
 			w.stop()
 			w.begin() // a restart of the controller does not end the hold
-			w.during(10*time.Minute, "it stays down", func() bool { return w.starts("n2") == 1 && w.status("n2").Reason == "Held" })
+			w.during(held, "it stays down", func() bool { return w.starts("n2") == 1 && w.status("n2").Reason == "Held" })
 			refused(t, w.Restart(t.Context(), "", "n1", false), v1alpha1.ReasonConflict, "quorum would be lost")
 
 			switch end {
