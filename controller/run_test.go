@@ -20,12 +20,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/config/access"
 	clusterkey "github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/proc"
-	"github.com/wiber/wiber/controller/proc/proctest"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -187,13 +187,14 @@ func machineCluster(t *testing.T) *v1alpha1.Cluster {
 	c := v1alpha1.NewCluster()
 	c.Name = "demo"
 	c.Spec.DataRoot = filepath.Join(t.TempDir(), "data")
-	base, held, err := proctest.FreePorts("127.0.0.1", 3)
-	if err != nil {
-		t.Fatal(err)
+	port := func() int {
+		port, hold, err := access.HoldPort()
+		must(t, err)
+		t.Cleanup(func() { hold.Close() })
+		return port
 	}
-	t.Cleanup(func() { held.Close() })
-	for i := range 3 {
-		c.Spec.Nodes = append(c.Spec.Nodes, v1alpha1.NodeSpec{ID: "n" + strconv.Itoa(i+1), Host: "127.0.0.1", Port: base + i})
+	for _, id := range []string{"n1", "n2", "n3"} {
+		c.Spec.Nodes = append(c.Spec.Nodes, v1alpha1.NodeSpec{ID: id, Host: "127.0.0.1", Port: port(), PeerPort: port(), HTTPPort: port(), KafkaPort: port()})
 	}
 	c.Default()
 	return c
