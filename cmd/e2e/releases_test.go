@@ -46,7 +46,7 @@ func buildRelease(commit string) (string, error) {
 		{"git", "-C", "../..", "archive", "-o", archive, commit},
 		{"tar", "-x", "-f", archive, "-C", source},
 		// With -trimpath, the build cache does not depend on the temporary folder's name.
-		{"go", "build", "-C", source, "-trimpath", "-buildvcs=false", "-o", program, "./cmd/wiberctl"},
+		{"go", "build", "-C", source, "-trimpath", "-buildvcs=false", "-ldflags=-w", "-o", program, "./cmd/wiberctl"},
 	} {
 		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
 			return "", fmt.Errorf("build %s: %v: %w\n%s", commit, args, err, out)
