@@ -106,8 +106,8 @@ func TestDiskUseFollowsTheFolder(t *testing.T) {
 	}
 	parallel(t)
 	c := testCluster(t, 1)
-	startNodeWith(t, c, "n1", func(*Options) {})
-	dialNode(t, c, "n1") // waits until the node listens
+	defer startNode(t, c, "n1").end(t)
+	dialNode(t, c, "n1").c.Close() // waits until the node listens
 	eventually(t, 5*time.Second, func() bool { return loadOf(t, c, "n1").DiskBytes > 0 })
 	const size = 1 << 30 // more than the node's own files
 	name := filepath.Join(c.Spec.DataRoot, "n1", "large")

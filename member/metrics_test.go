@@ -39,10 +39,9 @@ func TestMetricsOfARunningCluster(t *testing.T) {
 	}
 	parallel(t)
 	c := testCluster(t, 3)
-	nodes := map[string]*testNode{}
-	for _, s := range c.Spec.Nodes {
-		nodes[s.ID] = startNode(t, c, s.ID)
-	}
+	nodes := startAll(t, c)
+	// A publish needs only one link, and the rates below cover only the last seconds.
+	eventually(t, 20*time.Second, func() bool { return seesAllPeers(c.Spec.Nodes[0]) })
 	v := dialNode(t, c, "n1")
 	if got := v.ask("PUB orders first"); !strings.HasPrefix(got, "+ACK ") {
 		t.Fatal(got)

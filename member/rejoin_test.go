@@ -48,6 +48,7 @@ func TestNodeRejoinsAsANewReplica(t *testing.T) {
 				}
 			}
 			publish("all nodes")
+			readAt(t, c, "n2", "orders") // the other two may have acknowledged without it
 			if err := nodes["n2"].end(t); err != nil {
 				t.Fatal(err)
 			}
