@@ -272,7 +272,7 @@ func pageTimeline(b *browser.Tab, node string) {
 // asks the controller directly, because the counting does not depend on an open page.
 func pageThroughput(t *testing.T, c *cluster) {
 	eventually(t, 10*time.Second, "the messages were counted", func() error {
-		resp, err := http.Get(c.url("/cluster/throughput?since=5m"))
+		resp, err := http.Get(c.url("/cluster/throughput?since=1h"))
 		if err != nil {
 			return err
 		}
