@@ -16,7 +16,7 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-var smallSegments = manifest{spec: "  segmentSize: 1MiB\n", derivedPorts: true}
+var smallSegments = manifest{spec: "  segmentSize: 1MiB\n"}
 
 func TestDeletingATopicFreesItsSpace(t *testing.T) {
 	t.Parallel()

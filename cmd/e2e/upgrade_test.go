@@ -81,7 +81,7 @@ func TestUpgradeAndBackUnderLoad(t *testing.T) {
 func TestRolloutFinish(t *testing.T) {
 	t.Parallel()
 	released := releasedProgram(t, releaseLevel1)
-	c := newCluster(t, smallSegments)
+	c := newCluster(t, manifest{spec: smallSegments.spec, derivedPorts: true})
 	c.controlWith(released)
 	kept := longLived()
 	c.startFeeds(kept)
@@ -128,17 +128,10 @@ func (c *cluster) controlWith(program string) {
 		c.up.Process.Signal(syscall.SIGTERM)
 		c.up.Wait()
 	}
-	log, err := os.OpenFile(filepath.Join(c.dir, "up.log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer log.Close()
-	c.up = c.command("controller", "-f", "cluster.yaml")
-	c.up.Path, c.up.Stdout, c.up.Stderr = program, log, log
-	if err := c.up.Start(); err != nil {
-		c.up = nil
-		c.t.Fatal(err)
-	}
+	cmd := c.command("controller", "-f", "cluster.yaml")
+	cmd.Path = program
+	c.spawn(cmd, "up.log")
+	c.up = cmd
 	c.awaitReady(c.names...)
 }
 
