@@ -153,6 +153,22 @@ type PartitionStatus struct {
 	// timestamp of the first message.
 	Bytes  uint64    `json:"bytes"`
 	Oldest MicroTime `json:"oldest,omitzero"`
+	// Gaps is set if the partition may have fewer messages than offsets, because its topic is or was
+	// compacted.
+	Gaps bool `json:"gaps,omitempty"`
+	// Cleaning is set only if the topic is compacted.
+	Cleaning PartitionCleaning `json:"cleaning,omitzero"`
+}
+
+// PartitionCleaning says how far a partition of a compacted topic is cleaned.
+type PartitionCleaning struct {
+	// UncleanedBytes is the part of Bytes that no pass has cleaned yet.
+	UncleanedBytes uint64 `json:"uncleanedBytes,omitempty"`
+	// LastPass is when a pass last made progress.
+	LastPass MicroTime `json:"lastPass,omitzero"`
+	// Problem is the reason why cleaning has stopped, such as an unreadable batch. It is reliable only
+	// in a response of the partition's leader, or of the controller about a single topic.
+	Problem string `json:"problem,omitempty"`
 }
 
 // NewTopic returns a topic with all defaults. Decode a document into it, so that fields that are

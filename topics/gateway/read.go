@@ -168,5 +168,9 @@ func appendTopic(b []byte, l *wire.TopicLine, before string) []byte {
 	b = append(append(append(b, `,"leader":"`...), l.Leader...), '"')
 	b = strconv.AppendUint(append(b, `,"first":`...), l.First, 10)
 	b = strconv.AppendUint(append(b, `,"next":`...), l.Next, 10)
-	return append(strconv.AppendUint(append(b, `,"bytes":`...), l.Bytes, 10), '}')
+	b = strconv.AppendUint(append(b, `,"bytes":`...), l.Bytes, 10)
+	if l.Gaps {
+		b = append(b, `,"gaps":true`...)
+	}
+	return append(b, '}')
 }

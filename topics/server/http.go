@@ -115,6 +115,7 @@ func (s *Server) partitions(t *topics.Topic) []v1alpha1.PartitionStatus {
 		status := v1alpha1.PartitionStatus{
 			Partition: int(p), Shard: int(group) - 1, Leader: s.backend.Leader(group), First: e.First, Next: e.Next, Bytes: e.Bytes,
 		}
+		status.Gaps, status.Cleaning = s.hasGaps(t, p), s.cleaningStatus(t, p)
 		if e.Oldest > 0 {
 			status.Oldest.Time = time.UnixMicro(int64(e.Oldest)).UTC()
 		}

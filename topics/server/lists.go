@@ -106,7 +106,7 @@ func (l *topicList) appendPartition(dst []byte, t *topics.Topic, p uint32) []byt
 	group := b.Group(t.Stream(p))
 	return wire.AppendTopicLine(dst, &wire.TopicLine{
 		Topic: t.Name, Partition: int(p), Partitions: int(t.Partitions), Shard: int(group) - 1,
-		Leader: b.Leader(group), First: e.First, Next: e.Next, UID: t.UID, Bytes: e.Bytes,
+		Leader: b.Leader(group), First: e.First, Next: e.Next, UID: t.UID, Bytes: e.Bytes, Gaps: l.s.srv.hasGaps(t, p),
 	})
 }
 

@@ -59,7 +59,11 @@ func (b *Backend) Topic(ctx context.Context, cluster, name string) (*v1alpha1.To
 	if err != nil {
 		return nil, err
 	}
-	return b.topic(ctx, cl, name)
+	t, err := b.topic(ctx, cl, name)
+	if err == nil && t.Spec.Compacted() {
+		b.router.addProblems(ctx, cl, t)
+	}
+	return t, err
 }
 
 func (b *Backend) topic(ctx context.Context, cl *v1alpha1.Cluster, name string) (*v1alpha1.Topic, error) {
