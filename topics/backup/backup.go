@@ -17,6 +17,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -34,8 +35,11 @@ const (
 )
 
 const (
-	// version is the version of the format.
-	version = 1
+	// version is the version of the format. A backup has gapsVersion instead if one of its topics is
+	// compacted, because an earlier reader would take a gap for expiry, and drop the policy.
+	version, gapsVersion = 1, 2
+	// maxGap limits the length of a gap, and so the number of requests that restore it.
+	maxGap = 1 << 48
 	// fileBytes is the uncompressed size at which a new message file is started.
 	fileBytes = 16 << 20
 	// maxCompressing is how many files are compressed at the same time. They need about 20 MB each.
@@ -72,6 +76,9 @@ type Topic struct {
 	// Next has the next offset of each partition. The backup contains all messages of the partition
 	// below that offset, except those that had expired.
 	Next []uint64 `json:"next"`
+	// Gaps is set if compaction may have removed messages of the topic. Its partitions may then also
+	// continue beyond Next, with messages that have replaced earlier ones during the backup.
+	Gaps bool `json:"gaps,omitempty"`
 	// Committed has the offsets of consumer groups in the topic.
 	Committed []Commit `json:"committed,omitempty"`
 }
@@ -85,7 +92,7 @@ type Commit struct {
 }
 
 // Messages returns the sum of the next offsets. That is the number of messages in the topic, unless
-// some have expired.
+// some have expired or were compacted.
 func (t *Topic) Messages() (n uint64) {
 	for _, next := range t.Next {
 		n += next
@@ -98,8 +105,8 @@ func parseInfo(text []byte) (*Info, error) {
 	if err := json.Unmarshal(text, info); err != nil {
 		return nil, fmt.Errorf("%s: %w", infoName, err)
 	}
-	if info.Version != version {
-		return nil, fmt.Errorf("%s: the backup has version %d, but this version of Wiber supports only %d", infoName, info.Version, version)
+	if info.Version != version && info.Version != gapsVersion {
+		return nil, fmt.Errorf("%s: the backup has version %d, but this version of Wiber supports only %d and %d", infoName, info.Version, version, gapsVersion)
 	}
 	seen := map[string]bool{}
 	for i := range info.Topics {
@@ -111,6 +118,9 @@ func parseInfo(text []byte) (*Info, error) {
 			return nil, fmt.Errorf("%s: topic %s is listed twice, or has more partitions than in its spec", infoName, t.Object.Name)
 		}
 		seen[t.Object.Name] = true
+		if (t.Gaps || t.Object.Spec.Compacted()) && info.Version < gapsVersion {
+			return nil, fmt.Errorf("%s: topic %s is compacted, which needs version %d of the format", infoName, t.Object.Name, gapsVersion)
+		}
 		for _, c := range t.Committed {
 			if c.Partition < 0 || c.Partition >= len(t.Next) || v1alpha1.CheckName(v1alpha1.KindGroup, c.Group) != nil {
 				return nil, fmt.Errorf("%s: topic %s has an offset of group %q in partition %d, but the name or the partition is invalid", infoName, t.Object.Name, c.Group, c.Partition)
@@ -125,6 +135,7 @@ type progress map[string][]partition
 
 type partition struct {
 	begun bool
+	gaps  bool   // Topic.Gaps
 	end   uint64 // Topic.Next of this partition
 	first uint64 // the first offset: earlier messages have expired
 	next  uint64 // offset after the last message
@@ -137,7 +148,7 @@ func newProgress(info *Info) progress {
 		t := &info.Topics[i]
 		all := make([]partition, len(t.Next))
 		for j, end := range t.Next {
-			all[j].end = end
+			all[j].end, all[j].gaps = end, t.Gaps
 		}
 		p[t.Object.Name] = all
 	}
@@ -153,18 +164,24 @@ func (p progress) at(topic string, number int) (*partition, error) {
 	return &all[number], nil
 }
 
-// add records a message or a batch. It returns an error unless the message directly follows the previous
-// message of its partition.
+// add records a message or a batch. It returns an error unless the message, with its gap, directly
+// follows the previous message of its partition.
 func (p progress) add(m *wire.Message) error {
 	at, err := p.at(m.Topic, m.Partition)
 	if err != nil {
 		return err
 	}
-	if at.begun && m.Offset != at.next || m.Offset >= at.end || m.End()-m.Offset > at.end-m.Offset || m.TS < at.ts || m.TS == 0 {
+	start, end := m.Offset-m.Gap, at.limit()
+	switch {
+	case m.Gap > min(m.Offset, maxGap):
+		return fmt.Errorf("%s/%d: offset %d cannot follow a gap of %d offsets", m.Topic, m.Partition, m.Offset, m.Gap)
+	case !at.gaps && (m.Gap > 0 || Count(m) < max(m.Records, 1)):
+		return fmt.Errorf("%s/%d has a gap at offset %d, but %s does not allow gaps in it", m.Topic, m.Partition, start, infoName)
+	case at.begun && start != at.next || m.Offset >= end || m.End()-m.Offset > end-m.Offset || m.TS < at.ts || m.TS == 0:
 		return fmt.Errorf("%s/%d: the message with offset %d and timestamp %d cannot follow offset %d", m.Topic, m.Partition, m.Offset, m.TS, int64(at.next)-1)
 	}
 	if !at.begun {
-		at.first = m.Offset
+		at.first = start
 	}
 	at.begun = true
 	at.next = m.End()
@@ -172,10 +189,18 @@ func (p progress) add(m *wire.Message) error {
 	return nil
 }
 
+// limit returns the highest offset at which the partition may end.
+func (at *partition) limit() uint64 {
+	if at.gaps {
+		return math.MaxInt64
+	}
+	return at.end
+}
+
 // expire records that all messages below first have expired, including any that are already in the
 // backup.
 func (at *partition) expire(first uint64) {
-	first = min(first, at.end)
+	first = min(first, at.limit())
 	at.begun = true
 	at.first = first
 	at.next = first
@@ -193,7 +218,7 @@ func (p progress) complete() (map[string][]uint64, error) {
 			if !at.begun {
 				at.expire(at.end)
 			}
-			if at.next != at.end {
+			if at.next < at.end {
 				return nil, fmt.Errorf("%s/%d: the messages from offset %d to %d are missing", topic, i, at.next, at.end-1)
 			}
 			first[topic][i] = at.first

@@ -5,13 +5,14 @@ import (
 	"encoding/base64"
 	"fmt"
 	"iter"
+	"strconv"
 
 	"github.com/wiber/wiber/topics/batch"
 	"github.com/wiber/wiber/topics/wire"
 )
 
 // This file converts between single messages and record batches. A batch is a wire.Message whose
-// field Records is set.
+// field Records is set. If compaction has removed all its records, it has no Value.
 
 const (
 	// maxUnpacked limits the size of a batch's decompressed records. A larger batch is kept only in
@@ -28,6 +29,32 @@ const (
 // Messages yields the messages and batches of a backup, those of a partition in order. An error
 // ends it. The consumer may keep what it gets.
 type Messages = iter.Seq2[*wire.Message, error]
+
+// Count returns the number of messages that m stands for. It is lower than m.Records if compaction has
+// removed some.
+func Count(m *wire.Message) (n int) {
+	b := batch.Batch(m.Value)
+	switch {
+	case m.Records == 0:
+		return 1
+	case isGap(m):
+		return 0
+	case b.Count() == b.Offsets():
+		return m.Records
+	case m.Records == b.Offsets():
+		return b.Count()
+	}
+	_ = Split(m, func(*wire.Message) error { n++; return nil }) // compaction has read this batch
+	return n
+}
+
+// isGap reports whether m stands only for offsets without messages.
+func isGap(m *wire.Message) bool { return m.Records > 0 && m.Value == nil }
+
+// gapBefore returns the gap of m as a batch without records.
+func gapBefore(m *wire.Message) *wire.Message {
+	return &wire.Message{Topic: m.Topic, Partition: m.Partition, Offset: m.Offset - m.Gap, Stamp: m.Stamp, Records: int(m.Gap)}
+}
 
 // Split calls do for each message of a batch. do must not keep the message. If the batch cannot be
 // decompressed, or has a message that is too large to publish alone, Split fails before it calls do.
@@ -52,13 +79,14 @@ func readable(b *wire.Message) (batch.Iterator, error) {
 }
 
 func each(b *wire.Message, it batch.Iterator, do func(*wire.Message) error) error {
-	base := b.End() - uint64(batch.Batch(b.Value).Count())
+	base, next := b.End()-uint64(batch.Batch(b.Value).Offsets()), b.Offset-b.Gap
 	m := wire.Message{Topic: b.Topic, Partition: b.Partition, Stamp: b.Stamp}
 	for it.Next() {
 		r := it.Record()
 		if m.Offset = base + uint64(r.OffsetDelta); m.Offset < b.Offset {
 			continue
 		}
+		m.Gap, next = m.Offset-next, m.Offset+1
 		m.Key, m.ID, m.Headers, m.Value = r.Key, r.ID, r.Headers, r.Value
 		m.RecordFields = wire.RecordFields{Null: r.Value == nil}
 		if b.HasCreated {
@@ -76,12 +104,12 @@ func each(b *wire.Message, it batch.Iterator, do func(*wire.Message) error) erro
 // gets only one line, without a value.
 func (w *Writer) addBatch(b *wire.Message) error {
 	stored := batch.Batch(b.Value)
-	if !stored.Whole() || !stored.Intact() || b.Records > stored.Count() || b.End() < uint64(stored.Count()) {
+	if !stored.WholeWithGaps() || !stored.Intact() || b.Records > stored.Offsets() || b.End() < uint64(stored.Offsets()) {
 		return fmt.Errorf("%s/%d: the batch at offset %d is damaged", b.Topic, b.Partition, b.Offset)
 	}
 	it, err := readable(b)
 	if err != nil {
-		whole := wire.Message{Topic: b.Topic, Partition: b.Partition, Offset: b.End() - uint64(stored.Count()), Stamp: b.Stamp, Records: stored.Count()}
+		whole := wire.Message{Topic: b.Topic, Partition: b.Partition, Offset: b.End() - uint64(stored.Offsets()), Stamp: b.Stamp, Value: stored, Records: stored.Offsets()}
 		if whole.Offset < b.Offset { // its first records were deleted, but cannot be taken out of it
 			if err := w.Expired(b.Topic, b.Partition, whole.Offset); err != nil {
 				return err
@@ -89,7 +117,7 @@ func (w *Writer) addBatch(b *wire.Message) error {
 		}
 		return w.addLine(&whole, stored)
 	}
-	if !stored.Compressed() || b.Records < stored.Count() {
+	if !stored.Compressed() || b.Records < stored.Offsets() {
 		stored = nil
 	}
 	return each(b, it, func(m *wire.Message) error {
@@ -99,20 +127,27 @@ func (w *Writer) addBatch(b *wire.Message) error {
 	})
 }
 
-// appendLine appends the JSON of a message, with the field batch unless stored is nil.
+// appendLine appends the JSON of a message, with the field gap if it follows one, and the field batch
+// unless stored is nil. The line of a batch or of a gap has no value.
 func appendLine(dst []byte, m *wire.Message, stored batch.Batch) []byte {
-	dst = m.AppendJSON(dst)
-	if stored == nil {
-		return dst
+	line, end := *m, `}`
+	if isGap(m) {
+		line.Offset, line.Gap = m.End(), uint64(m.Records)
 	}
-	end := `}`
 	if m.Records > 0 {
-		end = `,"value":""}`
+		line.Value, end = nil, `,"value":""}`
 	}
-	stored = bytes.Clone(stored)
-	stored.SetProducer(batch.Producer{ID: -1, Epoch: -1, Sequence: -1}) // another cluster has other producers
-	dst = append(dst[:len(dst)-len(end)], `,"batch":"`...)
-	return append(base64.StdEncoding.AppendEncode(dst, stored), `"}`...)
+	dst = line.AppendJSON(dst)
+	dst = dst[:len(dst)-len(end)]
+	if line.Gap > 0 {
+		dst = strconv.AppendUint(append(dst, `,"gap":`...), line.Gap, 10)
+	}
+	if stored != nil {
+		stored = bytes.Clone(stored)
+		stored.SetProducer(batch.Producer{ID: -1, Epoch: -1, Sequence: -1}) // another cluster has other producers
+		dst = append(base64.StdEncoding.AppendEncode(append(dst, `,"batch":"`...), stored), '"')
+	}
+	return append(dst, '}')
 }
 
 // Join replaces the messages that a Kafka client has published in one batch with such a batch, so
@@ -151,7 +186,8 @@ func recordBytes(m *wire.Message) int {
 // fits reports whether m belongs to the same batch as the waiting messages.
 func (j *joiner) fits(m *wire.Message) bool {
 	last := j.waiting[len(j.waiting)-1]
-	return m.Records == 0 && m.HasCreated && m.Stamp == last.Stamp && m.Offset == last.End() &&
+	return m.Records == 0 && m.HasCreated && m.Stamp == last.Stamp && m.Offset-m.Gap == last.End() &&
+		m.Offset-j.waiting[0].Offset < batch.MaxRecords &&
 		m.Partition == last.Partition && m.Topic == last.Topic && j.bytes+recordBytes(m) <= joinedBytes
 }
 
@@ -165,12 +201,12 @@ func (j *joiner) take() (*wire.Message, error) {
 	}
 	records := make([]batch.Record, len(all))
 	for i, m := range all {
-		records[i] = batch.Record{Key: m.Key, ID: m.ID, Headers: m.Headers, Value: m.Value, Timestamp: m.Created}
+		records[i] = batch.Record{Key: m.Key, ID: m.ID, Headers: m.Headers, Value: m.Value, Timestamp: m.Created, OffsetDelta: int32(m.Offset - first.Offset)}
 		if m.Null {
 			records[i].Value = nil
 		}
 	}
-	b, err := batch.Build(nil, records)
+	b, err := batch.BuildWithGaps(nil, records)
 	if err != nil {
 		return nil, err
 	}
@@ -180,10 +216,10 @@ func (j *joiner) take() (*wire.Message, error) {
 	return asBatch(first, b), nil
 }
 
-// asBatch returns b as one message. first is its first message.
+// asBatch returns b as one message. first has its base offset, its stamp and the gap before it.
 func asBatch(first *wire.Message, b batch.Batch) *wire.Message {
 	return &wire.Message{
-		Topic: first.Topic, Partition: first.Partition, Offset: first.Offset, Stamp: first.Stamp,
-		RecordFields: wire.RecordFields{Created: b.MaxTimestamp(), HasCreated: true}, Value: b, Records: b.Count(),
+		Topic: first.Topic, Partition: first.Partition, Offset: first.Offset, Gap: first.Gap, Stamp: first.Stamp,
+		RecordFields: wire.RecordFields{Created: b.MaxTimestamp(), HasCreated: true}, Value: b, Records: b.Offsets(),
 	}
 }

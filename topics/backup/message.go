@@ -12,7 +12,7 @@ import (
 
 // parseLine parses the JSON that appendLine writes. It has a fast path for the common form, and falls
 // back to parseAny for lines with headers, base64 or different formatting. If the line has only a
-// batch, the message stands for that batch.
+// batch or a gap, the message stands for that.
 func parseLine(line []byte) (_ *wire.Message, stored batch.Batch, _ error) {
 	s := scanner{rest: line}
 	m := &wire.Message{Topic: string(s.text(`{"topic":`))}
@@ -35,6 +35,9 @@ func parseLine(line []byte) (_ *wire.Message, stored batch.Batch, _ error) {
 		m.ID = s.text(`,"id":`)
 	}
 	m.Value = s.text(`,"value":`)
+	if s.has(`,"gap":`) {
+		m.Gap = s.number(`,"gap":`, 64)
+	}
 	if s.other || string(s.rest) != "}" {
 		return parseAny(line)
 	}
@@ -59,7 +62,7 @@ func (s *scanner) after(name string) {
 
 func (s *scanner) number(name string, bits int) uint64 {
 	s.after(name)
-	end := bytes.IndexByte(s.rest, ',')
+	end := bytes.IndexAny(s.rest, ",}")
 	if s.other || end < 0 || s.rest[0] == '0' && end > 1 {
 		s.other = true
 		return 0
@@ -143,6 +146,7 @@ type storedMessage struct {
 	Null        bool            `json:"null"`
 	Headers     json.RawMessage `json:"headers"`
 	Headers64   [][][]byte      `json:"headersBase64"`
+	Gap         uint64          `json:"gap"`
 	Batch       []byte          `json:"batch"`
 }
 
@@ -163,15 +167,17 @@ func parseAny(line []byte) (_ *wire.Message, stored batch.Batch, _ error) {
 	m.Null = s.Null
 	m.Topic = s.Topic
 	m.Partition = s.Partition
-	m.Offset = s.Offset
+	m.Offset, m.Gap = s.Offset, s.Gap
 	m.Stamp = wire.Stamp{TS: s.TS, Eps: s.Eps, Lamport: s.Lamport}
 	switch {
+	case s.Batch == nil && m.Value == nil && m.Gap > 0 && m.Gap <= min(m.Offset, maxGap):
+		return gapBefore(m), nil, nil
 	case s.Batch == nil && m.Value == nil:
 		return nil, nil, errors.New("a message has no value")
 	case s.Batch == nil:
 		return m, nil, nil
 	}
-	if err := batch.Check(s.Batch); err != nil {
+	if err := batch.CheckWithGaps(s.Batch); err != nil {
 		return nil, nil, err
 	}
 	if m.Value == nil {

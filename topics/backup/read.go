@@ -215,10 +215,13 @@ func (r *Reader) Info() *Info { return r.info }
 // Next returns the next message. The messages of a partition are returned in order. A partition's
 // offsets may have a gap, either between two messages or between the last message and Topic.Next.
 // Such a gap means that all of the partition's messages up to the end of the gap expired during the
-// backup. Next returns io.EOF only if the backup is complete and undamaged. It fails at a batch that
-// Split refuses.
+// backup. Only in a topic with Gaps, it can also come from compaction: see Gap in wire.Message. Next
+// returns io.EOF only if the backup is complete and undamaged. It fails at a batch that Split refuses.
 func (r *Reader) Next() (*wire.Message, error) {
 	m, _, err := r.line()
+	for err == nil && isGap(m) {
+		m, _, err = r.line()
+	}
 	if err == nil && m.Records > 0 {
 		return nil, fmt.Errorf("%s: offsets %d to %d cannot be read as single messages", r.name, m.Offset, m.End()-1)
 	}
@@ -226,7 +229,8 @@ func (r *Reader) Next() (*wire.Message, error) {
 }
 
 // All yields what Next would return up to io.EOF, but with each compressed batch in place of its
-// messages. It has the type Messages.
+// messages. If compaction has removed a partition's last messages, it yields their offsets as a batch
+// without a Value. It has the type Messages.
 func (r *Reader) All(yield func(*wire.Message, error) bool) {
 	for {
 		if m, err := r.nextStored(); errors.Is(err, io.EOF) || !yield(m, err) || err != nil {
@@ -237,19 +241,29 @@ func (r *Reader) All(yield func(*wire.Message, error) bool) {
 
 func (r *Reader) nextStored() (*wire.Message, error) {
 	m, stored, err := r.line()
-	if err != nil || stored == nil {
+	if err != nil || stored == nil || m.Records > 0 {
 		return m, err
 	}
-	b := asBatch(m, stored)
-	for next := m.End(); next < b.End(); next++ { // the other messages of the batch
+	b, end := asBatch(m, stored), m.End()
+	mismatch := func() error {
+		return fmt.Errorf("%s: the batch at offset %d does not match its messages", r.name, b.Offset)
+	}
+	for range stored.Count() - 1 { // the other messages of the batch
 		m, _, err := r.line()
 		if err != nil && !errors.Is(err, io.EOF) {
 			return nil, err
 		}
-		if err != nil || m.Topic != b.Topic || m.Partition != b.Partition || m.Offset != next || m.Records > 0 {
-			return nil, fmt.Errorf("%s: the batch at offset %d does not match its messages", r.name, b.Offset)
+		if err != nil || m.Topic != b.Topic || m.Partition != b.Partition || m.Offset-m.Gap != end || m.Records > 0 {
+			return nil, mismatch()
 		}
+		end = m.End()
 	}
+	// If compaction has removed the first records, the batch begins in the gap before its first line.
+	removed := b.End() - end
+	if end > b.End() || removed > b.Gap {
+		return nil, mismatch()
+	}
+	b.Offset, b.Gap = b.Offset-removed, b.Gap-removed
 	return b, nil
 }
 
@@ -264,8 +278,8 @@ func (r *Reader) line() (_ *wire.Message, stored batch.Batch, _ error) {
 	r.lines = rest
 	m, stored, err := parseLine(line)
 	if err == nil {
-		if at, err := r.progress.at(m.Topic, m.Partition); err == nil && at.begun && m.Offset > at.next {
-			at.expire(m.Offset) // Reader.complete checks the gap against first.json
+		if at, err := r.progress.at(m.Topic, m.Partition); err == nil && at.begun && m.Offset-m.Gap > at.next {
+			at.expire(m.Offset - m.Gap) // Reader.complete checks this against first.json
 		}
 		err = r.progress.add(m)
 	}

@@ -14,6 +14,7 @@ import (
 	"path"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -74,6 +75,9 @@ func NewWriter(w io.Writer, info *Info) (*Writer, error) {
 
 func newWriter(to target, info *Info) (*Writer, error) {
 	info.Version = version
+	if slices.ContainsFunc(info.Topics, func(t Topic) bool { return t.Gaps || t.Object.Spec.Compacted() }) {
+		info.Version = gapsVersion
+	}
 	text, err := json.MarshalIndent(info, "", "  ")
 	if err != nil {
 		return nil, err
@@ -109,7 +113,8 @@ func (w *Writer) put(name string, data []byte) error {
 }
 
 // Expired records that all messages of a partition below offset first have expired, including any
-// that were already added. The partition's next message must have offset first.
+// that were already added. The partition's next message must have offset first, unless the topic has
+// Gaps.
 func (w *Writer) Expired(topic string, part int, first uint64) error {
 	at, err := w.progress.at(topic, part)
 	if err == nil {
@@ -120,7 +125,8 @@ func (w *Writer) Expired(topic string, part int, first uint64) error {
 }
 
 // Add writes a message or a batch (see Records in wire.Message). The messages of a partition must be
-// consecutive and in order.
+// in order. They must be consecutive, unless the topic has Gaps: then the offsets since the previous
+// message or call of Expired are recorded as compacted.
 func (w *Writer) Add(m *wire.Message) error {
 	if m.Records > 0 {
 		return w.addBatch(m)
@@ -131,7 +137,22 @@ func (w *Writer) Add(m *wire.Message) error {
 	return w.addLine(m, nil)
 }
 
-func (w *Writer) addLine(m *wire.Message, stored batch.Batch) error {
+// Reached records that all messages of a partition below offset next were added. It is needed for a
+// topic with Gaps, because compaction may have removed the last ones.
+func (w *Writer) Reached(topic string, part int, next uint64) error {
+	at, err := w.progress.at(topic, part)
+	if err != nil || at.next >= next {
+		return err
+	}
+	end := wire.Message{Topic: topic, Partition: part, Offset: next, Stamp: wire.Stamp{TS: max(at.ts, 1)}, Gap: next - at.next}
+	return w.addLine(gapBefore(&end), nil)
+}
+
+func (w *Writer) addLine(line *wire.Message, stored batch.Batch) error {
+	m := new(*line)
+	if at, err := w.progress.at(m.Topic, m.Partition); err == nil && at.gaps && at.begun {
+		m.Gap = m.Offset - min(at.next, m.Offset)
+	}
 	if err := w.progress.add(m); err != nil {
 		return err
 	}
