@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -28,7 +29,7 @@ func (a *app) backupCommand() *cobra.Command {
 standard output. A TOPIC may be a pattern, such as 'orders.*'. The cluster keeps running.
 
 The backup has every message that was acknowledged before the command started, except for
-those that expire before they are copied.
+those that expire, or are replaced in a compacted topic, before they are copied.
 For each message it has the offset, time, key, id, headers and value; for each topic its
 settings, its annotations and the offsets of consumer groups. Messages that are published
 while the command starts may be missing.
@@ -154,7 +155,7 @@ func (a *app) backup(ctx context.Context, folder, node string, patterns []wire.T
 		sum.Bytes, err = w.Close()
 	}
 	if err != nil {
-		return incomplete(ctx, folder, err)
+		return incomplete(ctx, folder, store.explainGap(ctx, topics, err))
 	}
 	sum.Seconds = (a.clock.Mono() - start).Seconds()
 	return sum.print(out, "backed up", a.output)
@@ -177,7 +178,7 @@ var errNoMajority = errors.New("no majority of the nodes is available: start mor
 // ends. If o.Read is wire.ReadLinearizable, every message that was acknowledged before the
 // call has a lower offset than the end of its partition.
 func ends(ctx context.Context, c *client.Client, q *quiet, o client.HistoryOptions, topics []v1alpha1.Topic) (all []backup.Topic, err error) {
-	o.From, q.limit = wire.Position{Kind: wire.Latest}, historyTimeout
+	q.limit = historyTimeout
 	answered := q.soon(ctx)
 	defer answered()
 	for i := range topics {
@@ -188,14 +189,11 @@ func ends(ctx context.Context, c *client.Client, q *quiet, o client.HistoryOptio
 		if wire.CheckNewTopicName(t.Name) != nil {
 			return nil, fmt.Errorf(`a topic named %q cannot be restored: list the other topics, or stop the cluster and copy all topics with "wiberctl migrate"`, t.Name)
 		}
-		to := backup.Topic{Object: v1alpha1.Topic{TypeMeta: t.TypeMeta, ObjectMeta: v1alpha1.ObjectMeta{Name: t.Name, Annotations: t.Annotations}, Spec: t.Spec}}
+		to := backup.Topic{Object: v1alpha1.Topic{TypeMeta: t.TypeMeta, ObjectMeta: v1alpha1.ObjectMeta{Name: t.Name, Annotations: t.Annotations}, Spec: t.Spec}, Gaps: hasGaps(t)}
 		for p := range t.Spec.Partitions {
-			h := c.History(ctx, fmt.Sprintf("%s/%d", t.Name, p), o)
-			for h.Next() { // skip messages that were published in the meantime
-			}
-			h.Close()
+			next, err := endOf(ctx, c, t.Name, p, o)
 			var refused *wire.Error
-			if err := h.Err(); errors.As(err, &refused) && refused.Code == wire.NoQuorum {
+			if errors.As(err, &refused) && refused.Code == wire.NoQuorum {
 				return nil, errNoMajority
 			} else if refused != nil && refused.Code == wire.Range && p >= max(len(t.Status.Partitions), 1) {
 				break // the remaining partitions are still being added
@@ -203,21 +201,33 @@ func ends(ctx context.Context, c *client.Client, q *quiet, o client.HistoryOptio
 				return nil, inFlags(err)
 			}
 			answered()
-			to.Next = append(to.Next, h.End().Next.Offset)
+			to.Next = append(to.Next, next)
 		}
 		all = append(all, to)
 	}
 	return all, nil
 }
 
+// endOf returns the next offset of a partition. Only Read and Batches of o are used.
+func endOf(ctx context.Context, c *client.Client, topic string, p int, o client.HistoryOptions) (uint64, error) {
+	h := c.History(ctx, fmt.Sprintf("%s/%d", topic, p), client.HistoryOptions{From: wire.Position{Kind: wire.Latest}, Read: o.Read, Batches: o.Batches})
+	defer h.Close()
+	for h.Next() { // skip messages that were published in the meantime
+	}
+	return h.End().Next.Offset, h.Err()
+}
+
 // readTopics copies the messages of all topics to w and returns the number of messages.
 func (a *app) readTopics(ctx context.Context, c *client.Client, w *backup.Writer, consistency wire.Consistency, info *backup.Info) (count int, err error) {
-	total := uint64(0)
+	total, atMost := uint64(0), ""
 	for i := range info.Topics {
-		total += info.Topics[i].Messages()
+		if total += info.Topics[i].Messages(); info.Topics[i].Gaps {
+			atMost = "at most "
+		}
 	}
-	bar := a.newProgress(fmt.Sprintf("of %d messages backed up", total))
+	bar := a.newProgress(fmt.Sprintf("of %s%d messages backed up", atMost, total))
 	defer bar.clear()
+	written := func(m *wire.Message) { count = bar.add(count, m) }
 	for i := range info.Topics {
 		t := &info.Topics[i]
 		for p, next := range t.Next {
@@ -225,20 +235,30 @@ func (a *app) readTopics(ctx context.Context, c *client.Client, w *backup.Writer
 				continue
 			}
 			o := client.HistoryOptions{Until: wire.OffsetPosition(next), Read: consistency, Batches: info.Batches}
-			first := next
-			err := readPartition(ctx, c, w, t.Object.Name, p, o, func(m *wire.Message) {
-				first = min(first, m.Offset)
-				count = bar.add(count, m)
-			})
-			if err == nil && first > 0 {
-				err = checkExpired(ctx, c, fmt.Sprintf("%s/%d", t.Object.Name, p), first, consistency)
+			if t.Gaps {
+				err = a.readCompacted(ctx, c, w, &t.Object, p, o, written)
+			} else {
+				err = readDense(ctx, c, w, t.Object.Name, p, o, written)
 			}
 			if err != nil {
-				return count, err
+				return count, inFlags(err)
 			}
 		}
 	}
 	return count, nil
+}
+
+// readDense is like readPartition, and checks that the messages before the first one have expired.
+func readDense(ctx context.Context, c *client.Client, w *backup.Writer, topic string, p int, o client.HistoryOptions, written func(*wire.Message)) error {
+	first := o.Until.Offset
+	err := readPartition(ctx, c, w, topic, p, o, func(m *wire.Message) {
+		first = min(first, m.Offset)
+		written(m)
+	})
+	if err == nil && first > 0 {
+		err = checkExpired(ctx, c, fmt.Sprintf("%s/%d", topic, p), first, o.Read)
+	}
+	return err
 }
 
 // readPartition copies messages from partition p to w. The options o select the messages. If some
@@ -257,10 +277,7 @@ func readPartition(ctx context.Context, c *client.Client, w *backup.Writer, topi
 	if refused, ok := errors.AsType[*wire.Error](h.Err()); err == nil && ok && refused.Code == wire.Unreadable && !o.Batches {
 		return fmt.Errorf("%s/%d has a batch that the node cannot read, and not all nodes can copy it as it is: upgrade them, or list the other topics", topic, p)
 	}
-	if err == nil && h.Err() != nil {
-		err = inFlags(h.Err())
-	}
-	return err
+	return cmp.Or(err, h.Err())
 }
 
 // checkExpired returns an error unless the node confirms that a partition has no messages below the
@@ -269,16 +286,24 @@ func checkExpired(ctx context.Context, c *client.Client, partition string, first
 	h := c.History(ctx, partition, client.HistoryOptions{From: wire.OffsetPosition(first - 1), Limit: 1, Read: consistency})
 	defer h.Close()
 	h.Next()
-	if refused, ok := errors.AsType[*wire.Error](h.Err()); ok {
-		if _, start, ok := refused.Start(); ok && start >= first {
-			return nil
-		}
+	if firstOffset(h.Err()) >= first {
+		return nil
 	}
 	err := fmt.Errorf("%s: the node has not sent the offsets 0 to %d, and does not report them as expired", partition, first-1)
 	if h.Err() != nil {
 		err = fmt.Errorf("%w: %w", err, inFlags(h.Err()))
 	}
 	return err
+}
+
+// firstOffset returns a partition's first offset if err says that a read began below it, and otherwise 0.
+func firstOffset(err error) uint64 {
+	if refused, ok := errors.AsType[*wire.Error](err); ok {
+		if _, first, ok := refused.Start(); ok {
+			return first
+		}
+	}
+	return 0
 }
 
 // newProgress returns a progress indicator, or nil if standard error is not a terminal.
@@ -291,7 +316,7 @@ func (a *app) newProgress(what string) *progress {
 
 // add returns count plus the number of messages that m stands for, and shows it now and then.
 func (p *progress) add(count int, m *wire.Message) int {
-	for range m.End() - m.Offset {
+	for range backup.Count(m) {
 		count++
 		p.showSome(count)
 	}

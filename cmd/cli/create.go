@@ -27,12 +27,17 @@ var topicFlags = strings.NewReplacer(
 	"spec.partitions", "--partitions", "spec.dedupWindow", "--dedup-window",
 	"spec.maxMessageBytes", "--max-message-bytes", "spec.deletionPolicy", "--deletion-policy",
 	"spec.retention.age", "--retention-age", "spec.retention.bytes", "--retention-bytes", "spec.retention.messages", "--retention-messages",
+	"spec.compaction.policy", "--compaction", "spec.compaction.minLag", "--compaction-min-lag", "spec.compaction.maxLag", "--compaction-max-lag",
+	"spec.compaction.keepTombstones", "--keep-tombstones", "spec.compaction.dirtyPercent", "--dirty-percent", "spec.compaction.interval", "--compaction-interval",
 	"metadata.name: ", "",
 )
 
 // retentionFlags are the flags for retention limits. If a flag is not set, the cluster's limit
 // applies.
 var retentionFlags = []string{"retention-age", "retention-bytes", "retention-messages"}
+
+// compactionFlags are the flags for the settings of a compaction policy.
+var compactionFlags = []string{"compaction-min-lag", "compaction-max-lag", "keep-tombstones", "dirty-percent", "compaction-interval"}
 
 // createCommand creates a topic with the settings that are given as flags, or the objects in files.
 func (a *app) createCommand() *cobra.Command {
@@ -50,6 +55,7 @@ error, and the others are created. For faults, see "wiberctl create fault --help
 		Example: `  wiberctl create topic orders --partitions 3
   wiberctl create topic events --dedup-window 0s --deletion-policy Delete
   wiberctl create topic logs --retention-age 7d --retention-bytes 10GB
+  wiberctl create topic prices --compaction Compact
   wiberctl create topic orders --partitions 3 --dry-run=client -o yaml > orders.yaml
   wiberctl create -f cluster.yaml`,
 		Annotations: map[string]string{outputsKey: writeOutputs, helpArgumentKey: " topic"},
@@ -87,17 +93,25 @@ error, and the others are created. For faults, see "wiberctl create fault --help
 	filesFlag(cmd, &o.files, ", with the objects to create")
 	flags := cmd.Flags()
 	flags.IntVar(&o.spec.Partitions, "partitions", o.spec.Partitions, "the `number` of partitions; it can grow later, but not shrink")
-	flags.Func("dedup-window", fmt.Sprintf("minimum `duration` for which message ids are remembered; 0s turns deduplication off (default %s)", o.spec.DedupWindow), o.setDedupWindow)
+	flags.Func("dedup-window", fmt.Sprintf("minimum `duration` for which message ids are remembered; 0s turns deduplication off (default %s)", o.spec.DedupWindow), durationInto(&o.spec.DedupWindow))
 	flags.Func("max-message-bytes", fmt.Sprintf("the largest message, in `bytes` or as a size such as 2MiB: payload, key and headers together (default %d)", o.spec.MaxMessageBytes), o.setMaxMessageBytes)
 	flags.StringVar((*string)(&o.spec.DeletionPolicy), "deletion-policy", string(o.spec.DeletionPolicy), "`Retain|Delete`: with Retain, the topic can only be deleted with --allow-data-loss")
 	flags.Func("retention-age", "remove messages after this `duration`, such as 12h or 7d, or -1 for never (default: the cluster's)", o.setAge)
 	flags.Func("retention-bytes", "keep only the newest messages of each partition, of this `size`, such as 10GB, or -1 for no limit (default: the cluster's)", o.setBytes)
 	flags.Int64Var(&o.spec.Retention.Messages, "retention-messages", 0, "keep only the newest messages of each partition, this `number` of them, or -1 for no limit (default: the cluster's)")
+	flags.StringVar((*string)(&o.spec.Compaction.Policy), "compaction", "", "`Compact|CompactAndExpire`: keep only the newest message of each key; the second also applies --retention-age and --retention-bytes")
+	c := &o.spec.Compaction
+	flags.Func("compaction-min-lag", "keep replaced messages for this `duration` (default 0s)", durationInto(&c.MinLag))
+	flags.Func("compaction-max-lag", "clean a partition when an uncleaned message is older than this `duration` (default: no limit)", durationInto(&c.MaxLag))
+	flags.Func("keep-tombstones", "keep null values for this `duration` after they were first cleaned (default 24h)", durationInto(&c.KeepTombstones))
+	flags.IntVar(&c.DirtyPercent, "dirty-percent", 0, "clean a partition when this `percentage` of it is uncleaned (default 50)")
+	flags.Func("compaction-interval", "let less than 8 MiB of uncleaned messages wait for this `duration` (default 1h)", durationInto(&c.Interval))
 	dryRunFlag(cmd, &o.dryRun, "client only checks the flags or files; server also checks them with the controller")
 	flags.DurationVar(&o.timeout, "timeout", time.Minute, "how long to wait for a cluster that is starting")
-	for _, name := range append([]string{"partitions", "dedup-window", "max-message-bytes", "timeout"}, retentionFlags...) {
+	for _, name := range slices.Concat([]string{"partitions", "dedup-window", "max-message-bytes", "timeout"}, retentionFlags, compactionFlags) {
 		complete(cmd, name, cobra.NoFileCompletions)
 	}
+	complete(cmd, "compaction", oneOf(string(v1alpha1.Compact), string(v1alpha1.CompactAndExpire)))
 	complete(cmd, "deletion-policy", oneOf(string(v1alpha1.DeletionRetain), string(v1alpha1.DeletionDelete)))
 	return cmd
 }
@@ -107,7 +121,7 @@ func checkCreateFiles(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return errors.New("specify what to create with -f or by name, not both")
 	}
-	for _, name := range append([]string{"partitions", "dedup-window", "max-message-bytes", "deletion-policy"}, retentionFlags...) {
+	for _, name := range slices.Concat([]string{"partitions", "dedup-window", "max-message-bytes", "deletion-policy", "compaction"}, retentionFlags, compactionFlags) {
 		if cmd.Flags().Changed(name) {
 			return fmt.Errorf("--%s cannot be used with -f; set it in the file", name)
 		}
@@ -115,10 +129,13 @@ func checkCreateFiles(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-func (o *createOptions) setDedupWindow(text string) error {
-	d, err := time.ParseDuration(v1alpha1.ExpandDays(text))
-	o.spec.DedupWindow = v1alpha1.Duration(d)
-	return err
+// durationInto returns the parser of a flag whose value is a duration.
+func durationInto(field *v1alpha1.Duration) func(string) error {
+	return func(text string) error {
+		d, err := time.ParseDuration(v1alpha1.ExpandDays(text))
+		*field = v1alpha1.Duration(d)
+		return err
+	}
 }
 
 func (o *createOptions) setMaxMessageBytes(text string) error {

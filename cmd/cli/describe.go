@@ -91,6 +91,9 @@ func describeObject(ctx context.Context, s *apiclient.Client, r resource, item j
 	if d.events, err = eventsOf(ctx, s, d); err != nil {
 		return "", err
 	}
+	if d.compacted {
+		d.partitions = withProblems(ctx, s, d.meta, d.partitions)
+	}
 	if r == v1alpha1.KindNode {
 		d.load = readLoad(ctx, s, d.meta.Namespace, d.meta.Name)
 	}
@@ -109,6 +112,8 @@ type description struct {
 	partitions []v1alpha1.PartitionStatus
 	retention  v1alpha1.Retention // the retention limits that apply to a topic
 	inherited  v1alpha1.Retention // those of the limits that come from the cluster's default
+	compacted  bool               // a topic has a compaction policy
+	gaps       bool               // see hasGaps
 	kafka      string             // a cluster's bootstrap servers for Kafka clients
 	last       *v1alpha1.Termination
 	load       *nodestatus.Load // a node's load; nil if the node does not respond
@@ -173,6 +178,7 @@ func newDescription(r resource, item json.RawMessage) (*description, error) {
 		var t v1alpha1.Topic
 		err = json.Unmarshal(item, &t)
 		d.inherited = d.retention.StricterThan(t.Spec.Retention)
+		d.compacted, d.gaps = t.Spec.Compacted(), hasGaps(&t)
 	}
 	if err == nil && r == v1alpha1.KindCluster {
 		var c v1alpha1.Cluster
@@ -251,7 +257,9 @@ func (d *description) text(now time.Time) (string, error) {
 			return "", err
 		}
 	}
-	if d.resource == v1alpha1.KindTopic {
+	if d.compacted {
+		line("Kept", keptCompacted(d.retention))
+	} else if d.resource == v1alpha1.KindTopic {
 		line("Kept", kept(d.retention, d.inherited))
 	}
 	if d.load != nil && d.load.DiskFreeBytes != nil {
@@ -263,7 +271,7 @@ func (d *description) text(now time.Time) (string, error) {
 	}
 	if len(d.partitions) > 0 {
 		b.WriteString("Partitions:\n")
-		t := newTable("Partition", "Leader", "Messages", "Size", "First", "Next", "Oldest", "Shard")
+		t := newTable("Partition", "Leader", countHeader(d.gaps), "Size", "First", "Next", "Oldest", "Shard")
 		for _, p := range d.partitions {
 			oldest := ""
 			if !p.Oldest.IsZero() {
@@ -273,6 +281,9 @@ func (d *description) text(now time.Time) (string, error) {
 				strconv.FormatUint(p.First, 10), strconv.FormatUint(p.Next, 10), oldest, strconv.Itoa(p.Shard))
 		}
 		t.indented(&b)
+		if d.compacted {
+			printCleaning(&b, d.partitions, now)
+		}
 	}
 	if len(d.conditions) > 0 {
 		b.WriteString("Conditions:\n")

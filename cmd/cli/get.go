@@ -32,6 +32,8 @@ all be met: KEY=VALUE, KEY!=VALUE, KEY in (A,B), KEY notin (A,B), KEY, !KEY, KEY
 
 The LAG of a group is the number of unread messages in its topics, and LAG-TIME is the age of
 the oldest of them. In a partition without a committed offset, all messages count as unread.
+In a compacted topic, LAG counts offsets, including those whose messages were removed. So does
+the column MESSAGES of topics, which is then called OFFSETS.
 
 With -w it prints a new row for every change until Ctrl-C, and reconnects if the
 controller restarts.

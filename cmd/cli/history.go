@@ -49,7 +49,7 @@ With --key or --grep it searches the whole range, and prints only the messages w
 key, or whose value matches the regular expression. --last and --limit then count matching
 messages. To search a single partition, specify it, as in orders/3.
 
-With @OFFSET, as in receipts, it prints that one message.`,
+With @OFFSET, as in receipts, it prints that one message, or says that it was compacted.`,
 		Example: `  wiberctl history orders --last 10
   wiberctl history orders/3 --from 100 --until 200 -o json
   wiberctl history orders/3@42
@@ -158,7 +158,7 @@ func (a *app) history(ctx context.Context, topic, node string, options client.Hi
 			return inFlags(err)
 		}
 	}
-	p := &printer{out: a.stdout, format: a.output}
+	p := &printer{out: a.stdout, format: a.output, tombstones: newTombstones(ctx, c)}
 	printed, next, err := s.each(ctx, options, p.message)
 	a.stdout.flush() // so that the output appears before the notes on standard error
 	switch {
@@ -170,6 +170,8 @@ func (a *app) history(ctx context.Context, topic, node string, options client.Hi
 			flag = "--until"
 		}
 		fmt.Fprintf(a.stderr, "limit reached; continue with %s %s\n", flag, next)
+	case printed == 0 && match == nil && isOneOffset(options):
+		fmt.Fprintf(a.stderr, "%s@%d was compacted: a later message has replaced it, or its key was deleted.\n", topic, options.From.Offset)
 	case printed > 0 || a.output != "":
 	case match != nil:
 		fmt.Fprintln(a.stderr, "No messages match. --key compares the whole key; --grep searches the values, and (?i) before the text ignores case.")
@@ -177,6 +179,12 @@ func (a *app) history(ctx context.Context, topic, node string, options client.Hi
 		fmt.Fprintln(a.stderr, "No messages found.")
 	}
 	return nil
+}
+
+// isOneOffset reports whether o selects one offset. A node refuses one that has expired, or
+// has not been written yet.
+func isOneOffset(o client.HistoryOptions) bool {
+	return o.From == wire.OffsetPosition(o.From.Offset) && o.Until == wire.OffsetPosition(o.From.Offset+1)
 }
 
 // search finds messages in the history of a topic. The messages are filtered in wiberctl. Filtering

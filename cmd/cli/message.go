@@ -14,14 +14,20 @@ import (
 // messageOutputs are the -o formats for commands that print messages.
 const messageOutputs = "json value"
 
+// beforeValue separates the fields of a message from its value.
+const beforeValue = " | "
+
 // printer prints messages and receipts in the format of -o.
 type printer struct {
-	out    *output
-	format string // "", json or value
-	line   []byte // a buffer that is reused for each line
+	out        *output
+	format     string      // "", json or value
+	tombstones *tombstones // may be nil
+	line       []byte      // a buffer that is reused for each line
 }
 
-func (p *printer) message(m *wire.Message) { p.print(appendMessage(p.line[:0], m, p.format)) }
+func (p *printer) message(m *wire.Message) {
+	p.print(p.tombstones.mark(appendMessage(p.line[:0], m, p.format), m, p.format))
+}
 
 // appendMessage appends m without a newline. Depending on format, it appends only the value, a JSON
 // object, or readable text.
@@ -57,7 +63,7 @@ func appendMessage(b []byte, m *wire.Message, format string) []byte {
 		if m.Late {
 			b = append(b, " late"...)
 		}
-		b = appendText(append(b, " | "...), m.Value)
+		b = appendText(append(b, beforeValue...), m.Value)
 	}
 	return b
 }

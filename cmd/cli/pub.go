@@ -35,13 +35,14 @@ const (
 
 // pubFlags are the flags of pub.
 type pubFlags struct {
-	key, id string
-	headers []string
-	count   int
-	json    bool
-	quiet   bool
-	raw     bool
-	stripCR bool
+	key, id   string
+	headers   []string
+	count     int
+	json      bool
+	quiet     bool
+	raw       bool
+	stripCR   bool
+	tombstone bool
 	// separator separates the key and the value of a line. If it is empty, lines have no key.
 	separator string
 
@@ -84,6 +85,7 @@ more partitions, only messages with the same key stay in order. If a message is 
 or it is unknown whether it was stored, pub stops with an error that names the line. It
 does not stop if the topic already has a message with the same id.`,
 		Example: `  wiberctl pub orders 'two coffees' --key table-7
+  wiberctl pub prices --key tea --tombstone
   seq 1000 | wiberctl pub numbers - -q
   wiberctl pub orders - --key-separator : < orders.txt
   wiberctl history orders -o json | wiberctl pub copy --json -q`,
@@ -93,6 +95,9 @@ does not stop if the topic already has a message with the same id.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.hasKey, f.hasID = cmd.Flags().Changed("key"), cmd.Flags().Changed("id")
 			f.hasSeparator = cmd.Flags().Changed("key-separator")
+			if f.tombstone {
+				args = append(args, "")
+			}
 			fromStdin := f.fromStdin(cmd, args)
 			m, err := f.message(args[0], fromStdin)
 			if err != nil {
@@ -127,6 +132,7 @@ does not stop if the topic already has a message with the same id.`,
 	flags.StringVar(&f.id, "id", "", "the `id` of the message; messages with the same id are stored only once within the topic's dedupWindow (default 10m)")
 	flags.StringArrayVar(&f.headers, "header", nil, "a header, as `name=value`; may be repeated")
 	flags.IntVar(&f.count, "count", 1, "publish TEXT `N` times")
+	flags.BoolVar(&f.tombstone, "tombstone", false, "publish a null value instead of TEXT; in a compacted topic, it deletes the key")
 	flags.BoolVar(&f.json, "json", false, "read messages with key, id and headers from standard input, a JSON object per line")
 	flags.BoolVar(&f.stripCR, "strip-cr", false, "remove the CR at the end of each line, as in files from Windows")
 	flags.BoolVar(&f.raw, "raw", false, "publish the bytes of each line unchanged, even if they look like a byte order mark or UTF-16")
@@ -141,6 +147,9 @@ func (f *pubFlags) arguments(args []string, stdin io.Reader) error {
 	switch {
 	case len(args) == 0:
 		return errors.New("specify a topic and a text: pub TOPIC TEXT")
+	case f.tombstone && (len(args) > 1 || f.json):
+		return errors.New("--tombstone has no value: remove TEXT and --json")
+	case f.tombstone:
 	case len(args) == 1 && !f.json && isDevice(stdin):
 		return fmt.Errorf("specify what to publish: pub %s TEXT, or pub %s - for the lines of standard input", args[0], args[0])
 	case len(args) == 3 && args[1] == "-":
@@ -194,9 +203,12 @@ func (f *pubFlags) message(topic string, fromStdin bool) (client.Message, error)
 		return m, errors.New("--id cannot be used with standard input: only the first line would be stored")
 	case f.count > 1 && f.hasID:
 		return m, errors.New("--id cannot be used with --count: only the first message would be stored")
+	case f.tombstone && !f.hasKey:
+		return m, errors.New("--tombstone needs --key")
 	case f.hasID && f.id == "":
 		return m, errors.New("--id is empty")
 	}
+	m.Null = f.tombstone
 	if f.hasKey {
 		m.Key = []byte(f.key)
 	}

@@ -28,6 +28,8 @@ Messages keep their partitions, offsets, times, keys, ids and headers. None of t
 exist: restore never adds messages to other topics. Until the restore is complete, the topics
 have the annotation wiber.dev/restoring and take no other messages.
 
+Compacted topics need feature level 6. They are not cleaned until the restore is complete.
+
 Consumer groups get their offsets in these topics back. Stop their consumers first.
 
 Topics keep the retention limits that they set themselves, but those on bytes and messages
@@ -180,6 +182,9 @@ func (r *restoring) connect(ctx context.Context) (err error) {
 	}
 	topics, err := r.store.list(ctx)
 	if err != nil {
+		return err
+	}
+	if err := r.checkCompactionLevel(ctx, r.topics); err != nil {
 		return err
 	}
 	r.batches = r.supportBatches(ctx, r.quiet.addresses)
@@ -357,14 +362,12 @@ func (r *restoring) publish(ctx context.Context, from backup.Messages) (int, err
 		if answered == nil {
 			answered = r.quiet.soon(ctx)
 		}
-		out := client.Message{
-			Topic: fmt.Sprintf("%s/%d", m.Topic, m.Partition), Value: m.Value, Batch: m.Records > 0,
-			Restored: &wire.Restored{Offset: m.Offset, Stamp: m.Stamp},
+		for _, out := range restoredMessages(m) {
+			if err := producer.Send(ctx, out, done); err != nil {
+				return err
+			}
 		}
-		if !out.Batch {
-			out.Key, out.ID, out.Headers, out.RecordFields = m.Key, m.ID, m.Headers, m.RecordFields
-		}
-		return producer.Send(ctx, out, done)
+		return nil
 	}
 	// skip advances a partition to the given offset without storing a message. It is used for
 	// offsets that are missing from the backup because their messages had expired.
@@ -372,13 +375,14 @@ func (r *restoring) publish(ctx context.Context, from backup.Messages) (int, err
 		return send(&wire.Message{Topic: topic, Partition: partition, Offset: offset})
 	}
 	count, err := r.each(ctx, from, func(m *wire.Message) error {
-		if next := r.next[m.Topic][m.Partition]; next > 0 && next < m.Offset {
-			if err := skip(m.Topic, m.Partition, m.Offset); err != nil {
+		next, start := r.next[m.Topic][m.Partition], m.Offset-m.Gap
+		if next > 0 && next < start {
+			if err := skip(m.Topic, m.Partition, start); err != nil {
 				return err
 			}
 		}
-		if next := r.next[m.Topic][m.Partition]; next == 0 || next < m.Offset {
-			r.first[m.Topic][m.Partition] = firstBatch{m.Offset, m.End() - m.Offset, uint64(m.Bytes())}
+		if next == 0 || next < start {
+			r.first[m.Topic][m.Partition] = firstBatch{start, m.End() - start, uint64(m.Bytes())}
 		}
 		return send(m)
 	})
@@ -426,9 +430,11 @@ func (r *restoring) each(ctx context.Context, from backup.Messages, do func(*wir
 		if m.End() <= next[m.Partition] {
 			continue
 		}
-		if done := int(next[m.Partition] - min(m.Offset, next[m.Partition])); done > 0 || m.Records > 0 && !r.batches {
+		done := next[m.Partition] - min(m.Offset, next[m.Partition])
+		m.Offset, m.Records = m.Offset+done, m.Records-int(done)
+		m.Gap = min(m.Gap, m.Offset-next[m.Partition])
+		if m.Value != nil && (done > 0 || m.Records > 0 && !r.batches) {
 			// The batch cannot be sent whole: the partition has its first messages, or the nodes are too old.
-			m.Offset, m.Records = m.Offset+uint64(done), m.Records-done
 			err = backup.Split(m, one)
 		} else {
 			err = one(m)

@@ -40,6 +40,9 @@ type firstBatch struct{ offset, records, bytes uint64 }
 // warnings. first has the first batch of each partition, or the zero value if it is unknown.
 func withRoom(t *v1alpha1.Topic, restored []v1alpha1.PartitionStatus, first []firstBatch) (_ *v1alpha1.Topic, warnings []string) {
 	t = t.Clone()
+	if t.Spec.Compaction.Policy == v1alpha1.Compact { // its limits do not apply
+		return t, nil
+	}
 	own, keep := t.Spec.Retention, &t.Spec.Retention
 	for i, p := range restored {
 		var oldest firstBatch
@@ -74,7 +77,7 @@ func ageWarnings(topics []backup.Topic, oldest map[string]uint64, now time.Time)
 	var names []string
 	for i := range topics {
 		t := &topics[i].Object
-		if ts, age := oldest[t.Name], time.Duration(t.Spec.Retention.Age); ts != 0 && age > 0 && now.Sub(time.UnixMicro(int64(ts))) > age {
+		if ts, age := oldest[t.Name], time.Duration(t.Spec.Limits(v1alpha1.Retention{}).Age); ts != 0 && age > 0 && now.Sub(time.UnixMicro(int64(ts))) > age {
 			names = append(names, t.Name)
 		}
 	}
@@ -104,7 +107,7 @@ func (r *restoring) retentionWarnings(ctx context.Context) []string {
 	for i := range r.topics {
 		t := &r.topics[i]
 		own := t.Object.Spec.Retention
-		if inherited := own.Or(defaults).StricterThan(own); inherited != (v1alpha1.Retention{}) && t.Messages() > 0 {
+		if inherited := t.Object.Spec.Limits(defaults).StricterThan(own); inherited != (v1alpha1.Retention{}) && t.Messages() > 0 {
 			names = append(names, t.Object.Name)
 			all = all.Or(inherited)
 		}

@@ -42,8 +42,22 @@ func rowsOf(f found, now time.Time) (*rows, error) {
 	case v1alpha1.KindEvent:
 		return makeRows(f, now, eventColumns, eventCells)
 	default:
-		return makeRows(f, now, topicColumns, topicCells)
+		return topicRows(f, now)
 	}
+}
+
+// topicRows returns the rows for topics. If one of them has gaps, the column MESSAGES is called OFFSETS.
+func topicRows(f found, now time.Time) (*rows, error) {
+	gaps := false
+	r, err := makeRows(f, now, topicColumns, func(t *v1alpha1.Topic, now time.Time) []string {
+		gaps = gaps || hasGaps(t)
+		return topicCells(t, now)
+	})
+	if err == nil {
+		r.narrow = slices.Clone(r.narrow)
+		r.narrow[slices.Index(r.narrow, "MESSAGES")] = strings.ToUpper(countHeader(gaps))
+	}
+	return r, err
 }
 
 // columns holds the column headers for one kind of object, except for NAME. The narrow columns are
@@ -309,13 +323,17 @@ func topicCells(t *v1alpha1.Topic, now time.Time) []string {
 		slices.Sort(names)
 		messages, size, leaders = strconv.FormatUint(count, 10), bytesCell(bytes), strings.Join(slices.Compact(names), ",")
 	}
+	limits := t.Status.Retention.Limits()
+	if t.Spec.Compacted() {
+		limits = append([]string{"compacted"}, limits...)
+	}
 	return []string{
 		strconv.Itoa(t.Spec.Partitions),
 		messages,
 		size,
 		leaders,
 		age(t.CreationTimestamp.Time, now),
-		strings.Join(t.Status.Retention.Limits(), ", "),
+		strings.Join(limits, ", "),
 		t.Spec.DedupWindow.String(),
 		string(t.Spec.DeletionPolicy),
 		strconv.Itoa(t.Spec.MaxMessageBytes),

@@ -283,7 +283,8 @@ func (c *clusterScreen) printTopics(b *strings.Builder) {
 	slices.SortStableFunc(all, func(x, y *topic) int {
 		return cmp.Or(cmp.Compare(y.messages, x.messages), strings.Compare(x.name, y.name))
 	})
-	t := newTable("TOPIC", "PARTITIONS", "MESSAGES", "SIZE", "LEADERS")
+	counted := countHeader(slices.ContainsFunc(c.topics, func(l wire.TopicLine) bool { return l.Gaps }))
+	t := newTable("TOPIC", "PARTITIONS", strings.ToUpper(counted), "SIZE", "LEADERS")
 	for _, topic := range all[:min(len(all), statusTopics)] {
 		slices.Sort(topic.leaders)
 		t.add(topic.name, strconv.Itoa(topic.partitions), strconv.FormatUint(topic.messages, 10), bytesCell(topic.bytes), strings.Trim(strings.Join(topic.leaders, ","), ","))
@@ -291,7 +292,7 @@ func (c *clusterScreen) printTopics(b *strings.Builder) {
 	b.WriteByte('\n')
 	t.print(b, false)
 	if more := len(all) - statusTopics; more > 0 {
-		fmt.Fprintf(b, "and %d with fewer messages\n", more)
+		fmt.Fprintf(b, "and %d with fewer %s\n", more, strings.ToLower(counted))
 	}
 }
 

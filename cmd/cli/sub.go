@@ -106,7 +106,7 @@ func (a *app) sub(ctx context.Context, topics string, options client.SubscribeOp
 	defer background.Wait()
 	defer stop()
 	background.Go(func() { a.printMissing(running, c, topics) })
-	p := &printer{out: a.stdout, format: a.output}
+	p := &printer{out: a.stdout, format: a.output, tombstones: newTombstones(ctx, c)}
 	for s.Next() {
 		p.message(s.Message())
 	}

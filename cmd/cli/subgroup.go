@@ -61,7 +61,7 @@ func (a *app) subGroup(cmd *cobra.Command, topics, group string, options client.
 		return usage(cmd, err)
 	}
 	return a.whileRead(cmd.Context(), func(ctx context.Context) error {
-		m := &groupMember{app: a, group: group, topics: topics, partitioned: map[string]bool{}, next: map[topicPartition]int64{}}
+		m := &groupMember{app: a, group: group, topics: topics, partitioned: map[string]bool{}, next: map[topicPartition]int64{}, first: map[topicPartition]int64{}}
 		if err := m.run(ctx, subscription, options.Limit); ctx.Err() == nil {
 			return err
 		}
@@ -117,7 +117,9 @@ type groupMember struct {
 	// next holds the offset that is expected next in each partition. It is negative if the group
 	// has no committed offset there and this member has not read a message there yet.
 	next map[topicPartition]int64
-	said string // the line that groupMember.say printed last
+	// first holds the first offset of each partition, according to the latest fetch.
+	first map[topicPartition]int64
+	said  string // the line that groupMember.say printed last
 }
 
 type topicPartition struct {
@@ -243,6 +245,7 @@ func (m *groupMember) consume(ctx context.Context, f *feeder) error {
 		if err := m.denial(fetches); err != nil {
 			return err
 		}
+		m.noteFirstOffsets(fetches)
 		f.add(fetches.Records())
 		m.kafka.AllowRebalance()
 		fetches.EachError(func(_ string, _ int32, err error) {
@@ -260,6 +263,7 @@ func (m *groupMember) consume(ctx context.Context, f *feeder) error {
 func (m *groupMember) newFeeder(ctx context.Context, limit uint64) (_ *feeder, stop func()) {
 	committing, abort := context.WithCancel(context.WithoutCancel(ctx))
 	context.AfterFunc(ctx, func() { m.clock.AfterFunc(releaseGrace+leaveTimeout, abort) })
+	deleted := newTombstones(ctx, m.text)
 	return &feeder{
 		out: m.stdout.w, clock: m.clock, say: m.say, limit: limit, done: map[topicPartition]*kgo.Record{},
 		commit: func(records ...*kgo.Record) error { return m.kafka.CommitRecords(committing, records...) },
@@ -267,7 +271,7 @@ func (m *groupMember) newFeeder(ctx context.Context, limit uint64) (_ *feeder, s
 			m.checkGap(r)
 			message := messageOf(r)
 			message.Partitioned = m.isPartitioned(ctx, r)
-			return append(appendMessage(b, message, m.output), '\n')
+			return append(deleted.mark(appendMessage(b, message, m.output), message, m.output), '\n')
 		},
 	}, abort
 }
@@ -325,16 +329,27 @@ func (m *groupMember) startAt(_ context.Context, offsets map[string]map[int32]kg
 	return offsets, nil
 }
 
-// checkGap prints a notice if r's offset is higher than expected. That means that the messages in
-// between were removed before the group read them.
+func (m *groupMember) noteFirstOffsets(fetches kgo.Fetches) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	fetches.EachPartition(func(p kgo.FetchTopicPartition) {
+		if len(p.Records) > 0 {
+			m.first[topicPartition{p.Topic, p.Partition}] = p.LogStartOffset
+		}
+	})
+}
+
+// checkGap prints a notice if messages between the expected offset and r have expired. A gap above
+// the partition's first offset comes from compaction, and the group has missed nothing there.
 func (m *groupMember) checkGap(r *kgo.Record) {
 	key := topicPartition{r.Topic, r.Partition}
 	m.mu.Lock()
 	expected, ok := m.next[key]
 	m.next[key] = r.Offset + 1
+	until := min(r.Offset, m.first[key])
 	m.mu.Unlock()
-	if ok && 0 <= expected && expected < r.Offset {
-		m.say("%s/%d: offsets %d to %d were removed before the group read them", r.Topic, r.Partition, expected, r.Offset-1)
+	if ok && 0 <= expected && expected < until {
+		m.say("%s/%d: offsets %d to %d were removed before the group read them", r.Topic, r.Partition, expected, until-1)
 	}
 }
 
