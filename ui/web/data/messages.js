@@ -4,7 +4,7 @@ import { now } from '../lib/format.js';
 import { get, path, post } from './api.js';
 import { Link, listen } from './link.js';
 import { clusterName } from './objects.js';
-import { topics } from './topics.js';
+import { hasGaps, topics } from './topics.js';
 
 const base = (topic, partition) => `/topics/${encodeURIComponent(topic)}${partition === undefined ? '' : '/' + partition}`;
 
@@ -139,7 +139,7 @@ export class Arrivals {
       this.#newest = (now() - 500) * 1000;
       for (const m of messages) this.#last.set(m.partition, m);
     }
-    for (const m of messages) this.#add(m);
+    this.#addAll(messages);
     this.state.value = 'live';
   }
 
@@ -164,7 +164,7 @@ export class Arrivals {
     const turn = async () => {
       const before = this.skipped;
       try {
-        for (const m of await this.#readNewest(stop.signal)) this.#add(m);
+        this.#addAll(await this.#readNewest(stop.signal));
       } catch {
         if (stop.signal.aborted) return;
         this.state.value = 'down';
@@ -213,13 +213,28 @@ export class Arrivals {
     this.messages.value = this.#recent.filter((m) => matches(re, m));
   }
 
-  // #add adds a message unless it is a duplicate, and reports whether it did.
-  #add(m) {
+  /**
+   * Adds the result of #readNewest. Only if that is full, it may have left out the messages before
+   * the first one of a partition.
+   * @param {{partition: number}[]} messages
+   */
+  #addAll(messages) {
+    const begun = new Set();
+    for (const m of messages) {
+      this.#add(m, messages.length === skimmed && !begun.has(m.partition));
+      begun.add(m.partition);
+    }
+  }
+
+  // #add adds a message unless it is a duplicate, and reports whether it did. In a compacted topic,
+  // the offsets before it count as skipped only if afterCut is set.
+  #add(m, afterCut = false) {
     const last = this.#last.get(m.partition);
     // Ignore a message that has already been seen. An old offset with a newer timestamp is not such
     // a duplicate: it means that the topic was deleted and created again.
     if (last && m.offset <= last.offset && m.ts <= last.ts) return false;
-    const gap = last ? Math.max(0, m.offset - last.offset - 1) : 0;
+    let gap = last ? Math.max(0, m.offset - last.offset - 1) : 0;
+    if (gap > 0 && !afterCut && hasGaps(this.#topic)) gap = 0;
     this.#last.set(m.partition, m);
     this.#newest = Math.max(this.#newest, m.ts);
     this.skipped += gap;

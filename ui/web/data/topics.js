@@ -35,8 +35,8 @@ const list = () => get(path('/topics', { cluster: clusterName.peek() }));
 const object = (name, query) => objectPath('topics', name, { ...query, cluster: clusterName.peek() });
 
 // createTopic creates a topic, and fails if it exists.
-export async function createTopic(name, partitions) {
-  await put(object(name, { create: true }), { apiVersion: 'wiber.dev/v1alpha1', kind: 'Topic', metadata: { name }, spec: { partitions } });
+export async function createTopic(name, partitions, compaction) {
+  await put(object(name, { create: true }), { apiVersion: 'wiber.dev/v1alpha1', kind: 'Topic', metadata: { name }, spec: { partitions, compaction } });
   filter.value = '';
   topics.value = byName(await list());
 }
@@ -59,6 +59,21 @@ export async function deleteTopic(name, allowDataLoss) {
 }
 
 export const messagesIn = (t) => t.partitions.reduce((n, p) => n + p.next - p.first, 0);
+
+/**
+ * Reports whether compaction may have removed messages of a topic, so that it has more offsets than messages.
+ * @param {string} name
+ * @returns {boolean}
+ */
+export const hasGaps = (name) => !!topics.value?.find((t) => t.name === name)?.partitions.some((p) => p.gaps);
+
+/**
+ * Returns the word for what messagesIn and lags count in some topics.
+ * @param {string[]} names
+ * @returns {string}
+ */
+export const unitOf = (names) => (names.some(hasGaps) ? 'offset' : 'message');
+
 export const bytesIn = (t) => t.partitions.reduce((n, p) => n + (p.bytes || 0), 0); // nodes of earlier versions do not report it
 
 // lacks returns the reason why the given partitions can neither be read nor published to now, or ''

@@ -5,6 +5,7 @@ import { useKeys } from '../lib/keys.js';
 import { to } from '../lib/router.js';
 import { readOnly } from '../data/api.js';
 import { isLagUnknown, lagsOf, useGroup, useGroups } from '../data/groups.js';
+import { unitOf } from '../data/topics.js';
 import { live } from '../data/objects.js';
 import { notNow } from './actions.js';
 import { Chart } from './chart.js';
@@ -47,17 +48,18 @@ export function GroupView({ name }) {
   const [form, setForm] = useState(null); // ResetGroup or DeleteGroup, while open
   const { value, error } = useGroup(name, form);
   const status = value?.status;
+  const unit = unitOf(status?.partitions.map((p) => p.topic) ?? []);
   let nothing = 'Loading…';
   if (error) nothing = error.status === 404 ? 'This group does not exist.' : `The group cannot be read: ${error.message}. Retrying.`;
   const opens = (what, word, kind = '') => html`<button class="small ${kind}" disabled=${!live.value} title=${live.value ? undefined : notNow} onClick=${() => setForm(() => what)}>${word}</button>`;
   return html`<div class="view consumers">
     <div class="viewhead">
       <h1><a class="up" href=${to('groups')}>Consumer groups</a> <span class="dim">/</span> ${name}</h1>
-      ${status && html`<span class="num dim grow">lag ${isLagUnknown(status) && 'unknown, at least '}${plural(status.lag, 'message')}, ${lagTime(status.lagSeconds)} · generation ${serial(status.generation)} · coordinator ${status.coordinator || '–'}</span>`}
+      ${status && html`<span class="num dim grow">lag ${isLagUnknown(status) && 'unknown, at least '}${plural(status.lag, unit)}, ${lagTime(status.lagSeconds)} · generation ${serial(status.generation)} · coordinator ${status.coordinator || '–'}</span>`}
       ${status && !readOnly && html`<span class="actions">${opens(ResetGroup, 'Reset offsets…')}${opens(DeleteGroup, 'Delete…', 'danger')}</span>`}
     </div>
     ${status
-      ? html`<${Chart} title="Lag in messages" samples=${lagsOf(name)} format=${count} least=${10} /><${Members} status=${status} /><${Partitions} status=${status} />`
+      ? html`<${Chart} title=${`Lag in ${unit}s`} samples=${lagsOf(name)} format=${count} least=${10} /><${Members} status=${status} /><${Partitions} status=${status} />`
       : html`<p class="panel blank" role="status">${nothing}</p>`}
     ${form && html`<${form} name=${name} status=${status} close=${() => setForm(null)} />`}
   </div>`;
@@ -76,7 +78,7 @@ function Members({ status }) {
 
 function Partitions({ status }) {
   const row = (p) => html`<tr key=${`${p.topic}/${p.partition}`}>
-    <th scope="row">${link('topic', p.topic)}/${p.partition}${p.expired && html`<small class="tone-bad">▲ ${plural(p.expired, 'message')} removed unread</small>`}${p.pastEnd && html`<small class="tone-bad">▲ the committed offset is past the end</small>`}</th>
+    <th scope="row">${link('topic', p.topic)}/${p.partition}${p.expired && html`<small class="tone-bad">▲ ${plural(p.expired, unitOf([p.topic]))} removed unread</small>`}${p.pastEnd && html`<small class="tone-bad">▲ the committed offset is past the end</small>`}</th>
     <td class="n">${p.lag === undefined ? 'unknown' : count(p.lag)}</td><td class="n">${lagTime(p.lagSeconds)}</td>
     <td class="n">${serial(p.committed)}</td><td class="n">${serial(p.next)}</td>
     <td>${p.member ?? '–'}</td>

@@ -7,7 +7,7 @@ import { to } from '../lib/router.js';
 import { readOnly } from '../data/api.js';
 import { find, headersOf, wholeOf } from '../data/messages.js';
 import { nodes } from '../data/objects.js';
-import { lacks, topicsError, topicsState } from '../data/topics.js';
+import { hasGaps, lacks, topicsError, topicsState } from '../data/topics.js';
 import { Copy } from './copy.js';
 
 const preview = 240; // characters in the list
@@ -81,7 +81,7 @@ function Message({ m, many, re, keyed, open, toggle }) {
       <button class="off num" aria-expanded=${open}>${placeOf(m, many)}</button>
       <span class="when num" title=${m.eps < 0 ? 'the clock was unsynchronised' : '± ' + micros(m.eps)}>${timeOf(m)}</span>
       ${keyed && html`<span class="key"><${Marked} text=${m.key ?? ''} re=${re} /></span>`}
-      <span class="val">${binary ? html`<i>binary, ${bytes(m.size ?? Math.floor((m.valueBase64.length * 3) / 4))}</i>` : m.value === '' ? html`<i>${m.null ? 'null' : 'empty'}</i>` : html`<${Marked} text=${m.value} re=${re} />`}</span>
+      <span class="val">${binary ? html`<i>binary, ${bytes(m.size ?? Math.floor((m.valueBase64.length * 3) / 4))}</i>` : m.value === '' ? html`<i>${m.null ? (hasGaps(m.topic) && (m.key ?? m.keyBase64) !== undefined ? 'tombstone' : 'null') : 'empty'}</i>` : html`<${Marked} text=${m.value} re=${re} />`}</span>
     </div>
     ${open && html`<${Detail} m=${m} />`}
   </li>`;

@@ -5,11 +5,12 @@ import { oneColumn } from '../lib/media.js';
 import { go, route, to } from '../lib/router.js';
 import { mayPublish, readOnly } from '../data/api.js';
 import { read, readAgain } from '../data/messages.js';
-import { lacks, messagesIn, rateOf, readTopic, topics, topicsState } from '../data/topics.js';
+import { hasGaps, lacks, messagesIn, rateOf, readTopic, topics, topicsState, unitOf } from '../data/topics.js';
 import { live } from '../data/objects.js';
 import { notNow } from './actions.js';
 import { Arriving } from './arriving.js';
 import { Browser } from './browser.js';
+import { Cleaning } from './compaction.js';
 import { ManifestButton } from './manifest.js';
 import { Publish } from './publish.js';
 import { Remove, Settings, validName } from './topicforms.js';
@@ -37,17 +38,28 @@ function useLast(name, topic) {
   return end ? last : undefined;
 }
 
-// useRetention returns the retention limits that apply to a topic. form is the open dialog, if any.
-// The limits are read again when it closes, because it may have changed them.
-function useRetention(name, exists, form) {
-  const [limits, setLimits] = useState(null);
+const cleaningEvery = 3000; // ms
+
+// useObject returns a topic with its settings and status. form is the open dialog, if any. The topic
+// is read again when it closes, because it may have changed it, and at intervals if it is compacted.
+function useObject(name, exists, form) {
+  const [object, setObject] = useState(null);
+  const compacted = hasGaps(name);
   useEffect(() => {
     if (!exists || form) return;
     let over = false;
-    readTopic(name).then((t) => over || setLimits(t.status?.retention || {}), () => {});
-    return () => (over = true);
-  }, [name, exists, form]);
-  return exists ? limits : null;
+    let timer;
+    const ask = async () => {
+      await readTopic(name).then((t) => over || setObject(t), () => {});
+      if (compacted && !over) timer = setTimeout(ask, cleaningEvery);
+    };
+    ask();
+    return () => {
+      over = true;
+      clearTimeout(timer);
+    };
+  }, [name, exists, form, compacted]);
+  return exists ? object : null;
 }
 
 export function TopicView({ name }) {
@@ -62,18 +74,20 @@ function Topic({ name }) {
   const lack = lacks(topic?.partitions);
   const [form, setForm] = useState(null); // Settings or Remove, while open
   const shows = route.value.query.get('show') === 'history' ? 'history' : 'live';
-  const limits = useRetention(name, !!topic, form);
+  const object = useObject(name, !!topic, form);
+  const policy = object?.spec.compaction?.policy;
   const [sent, setSent] = useState([]); // messages that this page has published since the list was opened, newest first
   useEffect(() => setSent([]), [shows]);
   const tab = (what, word) => html`<a aria-current=${shows === what ? 'page' : undefined} class=${shows === what ? 'here' : ''}
     href=${to('topic', name, what === 'live' ? undefined : { show: what })} onClick=${(e) => { e.preventDefault(); go(to('topic', name, what === 'live' ? undefined : { show: what }), true); }}>${word}</a>`;
   const publishing = mayPublish && html`<${Publish} name=${name} topic=${topic} published=${(m) => setSent((all) => [m, ...all.slice(0, 99)])} key=${name} />`;
-  const partitions = topic && html`<${Partitions} topic=${topic} limits=${limits} /><${TopicGroups} topic=${name} />`;
+  const partitions = topic && html`<${Partitions} topic=${topic} limits=${object && (object.status?.retention || {})} compacted=${!!policy} />
+    ${policy && html`<${Cleaning} policy=${policy} partitions=${object.status?.partitions ?? []} />`}<${TopicGroups} topic=${name} />`;
   return html`<div class="view topic">
     <div class="viewhead">
       <h1><a class="up" href=${to('topics')}>Topics</a> <span class="dim">/</span> ${name}</h1>
       <span class="num dim grow">${topic
-        ? html`${plural(messagesIn(topic), 'message')} · ${rate(rateOf(name))}/s · ${plural(topic.partitions.length, 'partition')} · <span class="whole">last message ${last ? dayTime(last) : lack && messagesIn(topic) ? 'cannot be read' : '–'}</span>`
+        ? html`${plural(messagesIn(topic), unitOf([name]))} · ${rate(rateOf(name))}/s · ${plural(topic.partitions.length, 'partition')} · <span class="whole">last message ${last ? dayTime(last) : lack && messagesIn(topic) ? 'cannot be read' : '–'}</span>`
         : topicsState.value === 'live' && !lack ? 'does not exist yet; the first message creates it' : ''}</span>
       ${topic && html`<span class="actions">
         <${ManifestButton} kind="topics" name=${name} />
@@ -93,7 +107,7 @@ function Topic({ name }) {
   </div>`;
 }
 
-function Partitions({ topic, limits }) {
+function Partitions({ topic, limits, compacted }) {
   const kept = limits && [limits.age, limits.bytes && bytes(limits.bytes), limits.messages && plural(limits.messages, 'message')].filter(Boolean);
   return html`<section class="panel partitions" aria-labelledby="partitions-h">
     <h2 id="partitions-h">Partitions</h2>
@@ -102,6 +116,7 @@ function Partitions({ topic, limits }) {
       <tbody>${topic.partitions.map((p) => html`<tr key=${p.partition}><td class="n">${p.partition}</td><td class="n">${p.shard}</td>
         <td>${p.leader ? html`<a href=${to('node', p.leader)}>${p.leader}</a>` : html`<span class="tone-bad">▲ none</span>`}</td><td class="n">${serial(p.first)}</td><td class="n">${serial(p.next)}</td><td class="n">${bytes(p.bytes || 0)}</td></tr>`)}</tbody>
     </table></div>
-    ${kept && html`<p class="dim kept">${kept.length ? `Each partition keeps the newest messages: ${kept.join(', ')}` : 'All messages are kept'}</p>`}
+    ${kept && html`<p class="dim kept">${compacted ? `The newest message of each key is kept${kept.length ? `, within ${kept.join(', ')}` : ''}`
+      : kept.length ? `Each partition keeps the newest messages: ${kept.join(', ')}` : 'All messages are kept'}</p>`}
   </section>`;
 }

@@ -2,8 +2,9 @@
 import { html, useEffect, useLayoutEffect, useRef, useState } from '../lib/html.js';
 import { bytes, plural } from '../lib/format.js';
 import { go, to } from '../lib/router.js';
-import { changeTopic, createTopic, deleteTopic, messagesIn, readTopic, topics } from '../data/topics.js';
+import { changeTopic, createTopic, deleteTopic, hasGaps, messagesIn, readTopic, topics } from '../data/topics.js';
 import { live } from '../data/objects.js';
+import { PolicyField } from './compaction.js';
 import { Dialog } from './dialog.js';
 import { forget } from './publish.js';
 import { useTask } from './task.js';
@@ -28,10 +29,11 @@ function retentionOf({ age, bytes, messages } = {}) {
 export function Create({ about, close }) {
   const [name, setName] = useState(about);
   const [partitions, setPartitions] = useState('1');
+  const [policy, setPolicy] = useState('None');
   const known = topics.value?.some((t) => t.name === name);
   const valid = validName.test(name);
   const [run, busy, refusal] = useTask(async () => {
-    await createTopic(name, Number(partitions));
+    await createTopic(name, Number(partitions), policy === 'None' ? undefined : { policy });
     close();
     go(to('topic', name));
   });
@@ -43,6 +45,7 @@ export function Create({ about, close }) {
     <label for="t-partitions">Partitions</label>
     <input id="t-partitions" class="narrow" type="number" min="1" step="1" required value=${partitions} onInput=${(e) => setPartitions(e.target.value)} aria-describedby="t-many" />
     <p id="t-many" class="dim">More partitions spread the load. Messages with the same key stay in order. You can add partitions later, but not remove them.</p>
+    <${PolicyField} policy=${policy} choose=${setPolicy} />
     ${refusal}
     <p class="buttons"><button type="button" onClick=${close}>Cancel</button><button class="primary" disabled=${busy || !live.value || !valid || known}>${busy ? 'Creating…' : 'Create'}</button></p>
   </form><//>`;
@@ -101,6 +104,7 @@ export function Settings({ about, close }) {
         <label>Messages<input type="number" min="-1" step="1" ...${limit('messages')} /></label>
       </fieldset>
       ${note('keep', 'The newest messages are kept up to these limits. Older ones are deleted within seconds. An empty field uses the limit of the cluster, if it has one; -1 means no limit.')}
+      <${PolicyField} policy=${spec.compaction?.policy ?? 'None'} choose=${(policy) => setSpec({ ...spec, compaction: { ...(policy !== 'None' && topic.spec.compaction), policy } })} />
       <label for="t-deletionPolicy">Deletion policy</label>
       <select ...${field('deletionPolicy', 'onChange')}><option value="Retain">Retain</option><option value="Delete">Delete</option></select>
       ${note('deletionPolicy', spec.deletionPolicy === 'Delete' ? 'Deleting the topic deletes its messages.' : 'Protects the messages: deleting the topic needs an extra confirmation on this page, and --allow-data-loss on the command line.')}`}
@@ -127,7 +131,7 @@ export function Remove({ about, close }) {
   const topic = topics.value?.find((t) => t.name === about);
   return html`<${Dialog} label=${`Delete ${about}`} onClose=${close}><form class="topicform" onSubmit=${run}>
     <h2>Delete ${about}?</h2>
-    <p>This deletes the topic and its ${topic ? plural(messagesIn(topic), 'message') : 'messages'} on every node. It cannot be undone. Publishing to this name later creates a new, empty topic.</p>
+    <p>This deletes the topic and its ${topic && !hasGaps(about) ? plural(messagesIn(topic), 'message') : 'messages'} on every node. It cannot be undone. Publishing to this name later creates a new, empty topic.</p>
     <label for="t-name">Type <b>${about}</b> to delete it</label>
     <input id="t-name" autofocus autocomplete="off" spellcheck=${false} value=${name} onInput=${(e) => setName(e.target.value)} />
     ${retains && html`<label class="check"><input type="checkbox" checked=${allowed} onChange=${(e) => setAllowed(e.target.checked)} /> Delete its messages even though its deletion policy is Retain</label>`}

@@ -56,7 +56,7 @@ export function TopicsView() {
     </div>
     <section class="panel scroll" tabindex="0" role="region" aria-label="Topics">
       <table class="topiclist">
-        <thead><tr>${columns.map(([word], i) => html`<${Head} word=${word} column=${i} />`)}<th scope="col">Leaders</th></tr></thead>
+        <thead><tr>${columns.map(([word], i) => html`<${Head} word=${word === 'Messages' && found.some((t) => t.partitions.some((p) => p.gaps)) ? 'Offsets' : word} column=${i} />`)}<th scope="col">Leaders</th></tr></thead>
         <tbody>${found.slice(0, most).map((t) => html`<${Row} key=${t.name} topic=${t} />`)}</tbody>
       </table>
       ${found.length > most && html`<p class="dim more">Showing ${count(most)} of ${count(found.length)} topics. Use the filter to find others.</p>`}

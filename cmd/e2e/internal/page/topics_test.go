@@ -777,7 +777,7 @@ func TestPageChangesTopicSettings(t *testing.T) {
 	b := newTab(t)
 	b.Open(f.server.URL + "/#/topic/orders")
 	b.Press("Settings…")
-	b.Await("the current settings are shown", `[...document.querySelectorAll('dialog input, dialog select')].map((e) => e.value).join() === '1,10m,1048576,,,,Retain'`)
+	b.Await("the current settings are shown", `[...document.querySelectorAll('dialog input, dialog select')].map((e) => e.value).join() === '1,10m,1048576,,,,None,Retain'`)
 	b.Await("the first field has the focus", "document.activeElement.id === 't-partitions'")
 	b.Fill("#t-partitions", "0")
 	b.Await("partitions cannot shrink", "!document.querySelector('#t-partitions').checkValidity()")

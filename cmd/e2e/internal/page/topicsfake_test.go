@@ -149,7 +149,7 @@ func (f *fakeController) listTopics(next []int) []object {
 	add := func(name string, partitions int, next func(int) int) {
 		var all []object
 		for p := range partitions {
-			all = append(all, object{"partition": p, "shard": 1, "leader": leader, "first": 0, "next": next(p)})
+			all = append(all, object{"partition": p, "shard": 1, "leader": leader, "first": 0, "next": next(p), "gaps": f.topic(name).Spec.Compacted()})
 		}
 		list = append(list, object{"name": name, "partitions": all})
 	}
@@ -170,6 +170,11 @@ func (f *fakeController) topic(name string) *v1alpha1.Topic {
 	t.Spec.Partitions = f.others[name]
 	if name == "orders" {
 		t.Spec.Partitions = f.partitions
+	}
+	if t.Spec.Compacted() {
+		t.Status.Partitions = []v1alpha1.PartitionStatus{{Gaps: true, Cleaning: v1alpha1.PartitionCleaning{
+			UncleanedBytes: 2048, LastPass: v1alpha1.MicroTime{Time: now}, Problem: "the batch at offset 7 is unreadable",
+		}}}
 	}
 	return t
 }
@@ -211,6 +216,9 @@ func (f *fakeController) putTopic(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	f.version++
+	if t.Spec.Compaction.Policy == v1alpha1.CompactionNone {
+		t.Spec.Compaction = v1alpha1.Compaction{}
+	}
 	f.settings[name] = t.Spec
 	if name == "orders" {
 		f.partitions = t.Spec.Partitions
