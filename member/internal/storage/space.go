@@ -234,13 +234,17 @@ func (k *Keeper) dropping(group uint64) *replica {
 }
 
 // CheckDropped refuses a read that would wait for entries that this node has dropped because its
-// disk is full.
+// disk is full, or for a snapshot that must fit on that disk.
 func (k *Keeper) CheckDropped(id raftnode.GroupID, consistency wire.Consistency, index uint64) error {
 	g := k.dropping(uint64(id))
 	if g == nil {
 		return nil
 	}
-	if first := g.dropped.Load(); first <= g.AppliedIndex() || consistency != wire.ReadLinearizable && index < first {
+	first, applied := g.dropped.Load(), g.AppliedIndex()
+	if g.Status().NeedsSnapshot != 0 {
+		first = applied + 1
+	}
+	if first <= applied || consistency != wire.ReadLinearizable && index < first {
 		return nil
 	}
 	return wire.Errorf(wire.NoQuorum, "the disk of node %s is full, so it lacks the latest messages of %s: use another node, or read with read=local", k.nodeName(k.c.ID), id.Name())
