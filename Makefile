@@ -106,6 +106,10 @@ sim: ## simulated clusters: SEEDS=40 SECONDS=30, or one of them again: SEED=4711
 sim-scaling: ## simulated clusters with changes of the nodes in every seed: FIRST=1 SEEDS=40 SECONDS=30, or SEED=4711
 	WIBER_SIM_SCALING=1 WIBER_SIM_SEED=$(SEED) WIBER_SIM_FIRST=$(FIRST) WIBER_SIM_SEEDS=$(SEEDS) WIBER_SIM_SECONDS=$(SECONDS) $(GO) test -count=1 -v -timeout 0 -run '^TestSimSeeds$$' ./member/sim
 
+.PHONY: sim-compaction
+sim-compaction: ## simulated clusters whose clients write only to compacted topics: FIRST=1 SEEDS=40 SECONDS=30, or SEED=4711
+	WIBER_SIM_COMPACTION=1 WIBER_SIM_SEED=$(SEED) WIBER_SIM_FIRST=$(FIRST) WIBER_SIM_SEEDS=$(SEEDS) WIBER_SIM_SECONDS=$(SECONDS) $(GO) test -count=1 -v -timeout 0 -run '^TestSimSeeds$$' ./member/sim
+
 .PHONY: soak
 soak: ## simulated clusters from ever new seeds, until one fails or Ctrl-C
 	@for first in $$(seq $$(date +%s) 1000 9999999999); do \

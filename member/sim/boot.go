@@ -182,7 +182,7 @@ func (n *node) recover() error {
 		Mono: func() time.Duration { return n.w.now },
 		Wake: n.wake, WakeSettle: func() { n.settleIn(n.w.diskDelay()) }, Logger: slog.New(slog.DiscardHandler),
 		DedupIDs: n.w.dedupIDs, AutoCreateTopics: true, ScrubInterval: scrubInterval, Level: n.w.upgrade.program(n),
-		Changed: n.layoutChanged, ClockFits: n.w.clockFits,
+		Changed: n.layoutChanged, ClockFits: n.w.clockFits, Cleaning: cleanLimits,
 	})
 	if err != nil {
 		return err
@@ -191,6 +191,7 @@ func (n *node) recover() error {
 	n.layoutChanged()
 	n.startCoordinator()
 	n.w.fading.checkCheckpoint(n)
+	n.w.keyed.started(n)
 	n.link = n.w.net.Attach(n.id, uint64(n.identity().Start), n.receiver())
 	if n.link.Greet(); n.engine == nil {
 		return nil // the peers have refused this node

@@ -258,8 +258,9 @@ const manyEntries = 30
 // what n knows about each node's progress: if n says that a node has synced an entry, the entry
 // must be on that node's disk.
 func (c *checks) applied(n *node, group raftnode.GroupID) {
-	// This check comes before the return below, because a node whose log the simulation has altered
-	// may still be the coordinator of the consumer group.
+	// These checks come before the return below, because a node whose log the simulation has altered
+	// may still clean partitions, or be the coordinator of the consumer group.
+	c.w.keyed.applied(n, group)
 	if group == c.w.consumers.shard {
 		c.w.consumers.applied(n)
 	}

@@ -44,7 +44,7 @@ func (m nemesis) diverge(n *node) {
 		if group != a.group || a.data != nil || index < from || index > last {
 			return data
 		}
-		other := otherMessage(data)
+		other := otherMessage(data, m.keyed)
 		if other == nil {
 			return data
 		}
@@ -194,8 +194,9 @@ func copyLog(to, from *wal.WAL, groups int, change func(group, index uint64, dat
 }
 
 // otherMessage returns a copy of an entry's data in which the first message is changed and the
-// checksums are recomputed. It returns nil if the entry has no message.
-func otherMessage(data []byte) []byte {
+// checksums are recomputed. It returns nil if the entry has no message. Compacted topics are left
+// out, because a leader that has not noticed the change yet would copy it to the other nodes.
+func otherMessage(data []byte, keyed *keyed) []byte {
 	const crc, covered = 17, 21 // byte positions in a record batch: of the checksum, and of the first byte it covers
 	var out []byte
 	changed := false
@@ -205,7 +206,7 @@ func otherMessage(data []byte) []byte {
 			out = append(out, data[:c.Delta]...)
 		}
 		command := append([]byte(nil), data[c.Delta:c.Delta+c.Len]...)
-		if stored, err := topics.DecodeStored(command); err == nil && !changed {
+		if stored, err := topics.DecodeStored(command); err == nil && !changed && !keyed.has(stored.UID) {
 			records := batch.Iterate(stored.Batch, 1<<20)
 			records.Next()
 			records.Record().Value[0]++

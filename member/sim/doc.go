@@ -27,6 +27,10 @@
 // generation number never decreases; a committed offset is never lost or replaced by an older one;
 // a change of coordinator causes no rebalance; and the group becomes stable when the faults end.
 //
+// Other clients overwrite and delete the keys of compacted topics (keyed.go). Each node's partitions
+// are compared with all messages that they ever had (history.go, replay.go). When the faults have
+// ended, two passes must leave only the latest values (sweep.go).
+//
 // In half of the runs an operator changes the cluster's nodes (scaling.go). The checks in moves.go
 // follow the layout and the configurations of all groups.
 //

@@ -86,7 +86,7 @@ func (n *plainNode) startEngine() error {
 		return err
 	}
 	n.engine, err = member.NewEngine(member.EngineConfig{
-		Folder: n.folder, Log: log, Transport: n, Wake: n.wake, Logger: slog.New(slog.DiscardHandler), DedupIDs: 1000,
+		Folder: n.folder, Log: log, Transport: n, Wake: n.wake, Logger: slog.New(slog.DiscardHandler), DedupIDs: 1000, Cleaning: cleanLimits,
 		Reference: func() (us, eps int64) { return truth(w.now), 0 },
 		Raw:       func() (time.Duration, uint32) { return w.now, 0 },
 		Mono:      func() time.Duration { return w.now },
@@ -147,6 +147,9 @@ func (n *plainNode) tick() {
 		var err error
 		busy, err = n.engine.Settle()
 		n.ok(err)
+	}
+	for range 10 {
+		n.engine.Clean()
 	}
 	if n.w.chance(0.3) {
 		n.ok(n.folder.Remember(n.engine.Membership()))

@@ -21,7 +21,8 @@ import (
 )
 
 // disaster is a run in which a cluster loses its majority, recovers, refuses the lost nodes, and gets
-// them back with empty folders. Clients publish and change topics all the time.
+// them back with empty folders. Clients publish and change topics all the time. Topic t0 is
+// compacted.
 type disaster struct {
 	*world
 	all, survivors, lost []*plainNode
@@ -35,6 +36,7 @@ type disaster struct {
 
 // sentMessage is a publish. Its receipt is zero until it is acknowledged.
 type sentMessage struct {
+	key     byte
 	value   string
 	topic   *topics.Topic
 	stream  topics.Stream
@@ -62,7 +64,7 @@ func TestRecoveryLosesOnlyWhatItAnnounced(t *testing.T) {
 		}
 	}
 	t.Log(sum)
-	for _, what := range []string{"lost messages", "kept messages", "messages after a recovery", "interrupted recoveries"} {
+	for _, what := range []string{"lost messages", "kept messages", "messages after a recovery", "interrupted recoveries", "replaced messages"} {
 		if seeds >= 8 && sum.Counts[what] == 0 {
 			t.Errorf("no %s in %d seeds: the run proves nothing about them", what, seeds)
 		}
@@ -120,7 +122,11 @@ func (d *disaster) request() {
 	change := func(r topics.Request) { n.engine.Change(r, time.Second, func(topics.Result, error) {}) }
 	switch t, exists := n.engine.Topic(name); {
 	case !exists:
-		change(topics.NewCreate(topics.TopicChange{Name: name, Spec: topics.DefaultSpec}))
+		spec := topics.DefaultSpec
+		if name == "t0" {
+			spec.Compaction = topics.Compaction{Policy: topics.Compact, DirtyPercent: 10}
+		}
+		change(topics.NewCreate(topics.TopicChange{Name: name, Spec: spec}))
 	case name > "t2" && d.chance(0.05):
 		d.deleted[t.UID] = true
 		change(topics.NewDelete(topics.Delete{Name: name, UID: t.UID}))
@@ -129,11 +135,11 @@ func (d *disaster) request() {
 		spec.Partitions++
 		change(topics.NewPut(topics.TopicChange{Name: name, Spec: spec}))
 	default:
-		m := &sentMessage{value: fmt.Sprintf("%-500d", len(d.messages)), topic: t, after: d.recovered,
+		m := &sentMessage{key: byte(len(d.messages) % 9), value: fmt.Sprintf("%-500d", len(d.messages)), topic: t, after: d.recovered,
 			stream: topics.Stream{UID: t.UID, Partition: d.rnd.Uint32N(t.Partitions)}}
 		d.messages = append(d.messages, m)
 		n.engine.Publish(&backend.Publish{Topic: name, UID: t.UID, Partition: m.stream.Partition, Timeout: time.Second, Done: m,
-			Batch: batch.AppendRecord(nil, &batch.Record{Value: []byte(m.value)})})
+			Batch: batch.AppendRecord(nil, &batch.Record{Key: []byte{m.key}, Value: []byte(m.value)})})
 	}
 }
 
@@ -265,7 +271,8 @@ func (d *disaster) mayBeLost(g raftnode.GroupID, ts uint64) bool {
 	})
 }
 
-// checkMessages checks that a new replica has each acknowledged message at its offset.
+// checkMessages checks that a new replica has each acknowledged message at its offset, unless a
+// later one has replaced it.
 func (d *disaster) checkMessages() {
 	e := d.lost[0].engine
 	for _, m := range d.messages {
@@ -273,7 +280,7 @@ func (d *disaster) checkMessages() {
 			continue
 		}
 		var stored []byte
-		if batches, err := e.Read(m.stream, m.receipt.Offset, 1); err == nil && len(batches) > 0 {
+		if batches, err := e.Read(m.stream, m.receipt.Offset, 1); err == nil && len(batches) > 0 && batches[0].Base == m.receipt.Offset {
 			stored, _ = value(batches[0].Batch)
 		}
 		switch {
@@ -281,11 +288,27 @@ func (d *disaster) checkMessages() {
 			d.count("messages after a recovery")
 		case string(stored) == m.value:
 			d.count("kept messages")
+		case stored == nil && m.topic.Spec.Compacted() && m.replaced(e):
+			d.count("replaced messages")
 		case !m.after && (d.mayBeLost(d.group(m.stream), m.receipt.TS) || d.mayBeLost(raftnode.Catalogue, m.topic.CreatedTS)):
 			d.count("lost messages")
 		default:
 			d.checks.fail("%v has %.6q at offset %d, where %.6q was acknowledged at %v; the recovery has announced %+v",
 				m.stream, stored, m.receipt.Offset, m.value, time.UnixMicro(int64(m.receipt.TS)).UTC(), d.announced.Groups)
 		}
+	}
+}
+
+// replaced reports whether a node has a later message with the same key.
+func (m *sentMessage) replaced(e *member.Engine) bool {
+	for from := m.receipt.Offset + 1; ; {
+		later, err := e.Read(m.stream, from, 1)
+		if err != nil || len(later) == 0 {
+			return false
+		}
+		if it := batch.Iterate(later[0].Batch, 1<<20); it.Next() && it.Record().Key[0] == m.key {
+			return true
+		}
+		from = later[0].Next()
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // scrubInterval is the time in which a node checks all of its files for damage.
-const scrubInterval = 2 * time.Second
+const scrubInterval = 4 * time.Second
 
 // rot is a flipped bit in an immutable file of a running node. The node must detect the damage.
 type rot struct {

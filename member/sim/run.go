@@ -21,7 +21,18 @@ type Options struct {
 	Shards   int           // default: 2
 	Duration time.Duration // how long faults are injected, in simulated time; default: 30 s
 	Scaling  bool          // the cluster's nodes change; default: in half of the seeds
+
+	clients clients
 }
+
+// clients says which clients a run has.
+type clients uint8
+
+const (
+	plainClients clients = iota // those of the topics that are not compacted
+	keyedClients                // those of the compacted topics, at a higher rate; see keyed
+	allClients
+)
 
 // Report describes a run.
 type Report struct {
@@ -89,11 +100,14 @@ func Run(o Options) (report Report, err error) {
 	if w.checks.violation == nil {
 		w.checks.final()
 		w.moves.remain(2 * tickEvery)
+		w.keyed.final()
 	}
 	if w.reclaims {
 		awaitSpace(w)
 	}
-	if w.checks.violation == nil && w.reclaims && o.Seed%2 == 1 {
+	// The reserve for proposed publishes is a quarter of a small log. With keyed clients alone, that
+	// can be less than what the ballast sends during one change of the leader.
+	if w.checks.violation == nil && w.reclaims && o.Seed%2 == 1 && o.clients != keyedClients {
 		overflow(w)
 	}
 	stats := w.net.Stats()
@@ -134,6 +148,10 @@ func newWorld(o Options) *world {
 	w.batchTopics = newBatchTopics(w)
 	w.consumers = newConsumerGroup(w)
 	w.upgrade = &upgrade{w: w, old: map[string]bool{}}
+	if o.clients != plainClients {
+		w.keyed = newKeyed(w)
+	}
+	w.work.stopped = o.clients == keyedClients
 	return w
 }
 

@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 // setting returns a number from the environment. WIBER_SIM_SEEDS is the number of seeds to run,
 // WIBER_SIM_FIRST is the first seed, and WIBER_SIM_SECONDS is the duration of the faults. If
 // WIBER_SIM_SEED is set, only that seed is run. With WIBER_SIM_SCALING=1, the nodes change in all
-// seeds.
+// seeds. With WIBER_SIM_COMPACTION=1, only the clients of the compacted topics send messages.
 func setting(t *testing.T, name string, byDefault uint64) uint64 {
 	t.Helper()
 	text := os.Getenv(name)
@@ -66,13 +66,16 @@ func TestSimSeeds(t *testing.T) {
 		first, seeds = one, 1
 	}
 	seconds, scaling := setting(t, "WIBER_SIM_SECONDS", 30), setting(t, "WIBER_SIM_SCALING", 0) != 0
-	again := "sim"
+	again, clients := "sim", allClients
 	if scaling {
 		again = "sim-scaling"
 	}
+	if setting(t, "WIBER_SIM_COMPACTION", 0) != 0 {
+		again, clients = "sim-compaction", keyedClients
+	}
 	var sum Report
 	for seed := first; seed < first+seeds; seed++ {
-		r, err := run(t, Options{Seed: seed, Nodes: nodesOf(seed), Duration: time.Duration(seconds) * time.Second, Scaling: scaling})
+		r, err := run(t, Options{Seed: seed, Nodes: nodesOf(seed), Duration: time.Duration(seconds) * time.Second, Scaling: scaling, clients: clients})
 		sum.Add(r)
 		if err != nil {
 			t.Errorf("%v\n%s\nrun it again: make %s SEED=%d SECONDS=%d", err, r, again, seed, seconds)
@@ -84,12 +87,18 @@ func TestSimSeeds(t *testing.T) {
 	if seeds < 10 {
 		return // too few seeds to expect every kind of event
 	}
-	for _, what := range []string{
-		"acknowledgements", "catalogues behind their shards", "closed timestamps of leaders", "crashes",
-		"damaged files found", "damaged replicas that stopped", "deleted topics", "disk errors", "dropped messages", "duplicates",
-		"elections", "erased folders", "expired messages", "expired messages during a replacement",
+	expected := []string{
+		"passes during faults", "cuts during a pass", "replays of compacted partitions", "replays without a dropped tombstone",
+		"slow replays within keepTombstones", "reads of thinned compressed batches", "duplicates of removed messages",
+		"crashes", "disk errors", "full disks", "erased folders", "damaged files found", "repaired segments", "rebuilt index files",
+		"snapshots", "steps that free segments", "chunks copied by compaction", "completed moves", "raised feature levels",
+	}
+	others := []string{
+		"acknowledgements", "catalogues behind their shards", "closed timestamps of leaders",
+		"damaged replicas that stopped", "deleted topics", "dropped messages", "duplicates",
+		"elections", "expired messages", "expired messages during a replacement",
 		"flipped bits in files of running nodes", "flipped bits in files of running nodes during a replacement", "flipped bits in logs",
-		"appends that waited for space", "recoveries from a shared full disk", "full disks", "full disks during a replacement", "impossible numbers",
+		"appends that waited for space", "recoveries from a shared full disk", "full disks during a replacement", "impossible numbers",
 		"index files and checkpoints", "jumps of the cluster's time", "linearizable reads", "local reads",
 		"logs without their last segments", "messages that fill the tables of ids", "new replicas of erased folders", "paused processes",
 		"read-only nodes", "reads of subscribers", "refused backups", "refused messages with a known id or number",
@@ -97,15 +106,19 @@ func TestSimSeeds(t *testing.T) {
 		"restored messages during a replacement", "session reads",
 		"starts with many missing entries", "topics with more partitions", "torn tails of logs", "unknown outcomes",
 		"wrong clocks at a start",
-		"steps that free segments", "chunks copied by compaction", "chunks fetched from others", "snapshots", "snapshots during a replacement",
-		"repaired segments", "repaired checkpoints", "rebuilt index files",
+		"chunks fetched from others", "snapshots during a replacement",
+		"repaired checkpoints",
 		"acknowledged batches", "duplicate batches", "new epochs of batch producers", "wrapped sequence numbers", "cuts inside a batch",
 		"rebalances", "commits of offsets", "consumers that left", "consumers that died", "heartbeats after a failover without a rebalance",
-		"raised feature levels", "refusals to raise the feature level",
+		"refusals to raise the feature level",
 		"silenced shards", "segments held up by a group without a leader",
-		"completed moves", "superseded moves", "growths of the cluster", "shrinks to one node", "replacements of a name",
+		"superseded moves", "growths of the cluster", "shrinks to one node", "replacements of a name",
 		"removed nodes", "retired folders", "nodes started before their layout",
-	} {
+	}
+	if clients == allClients {
+		expected = append(expected, others...)
+	}
+	for _, what := range expected {
 		if sum.Counts[what] == 0 {
 			t.Errorf("no %s in %d seeds: the run proves nothing about them", what, seeds)
 		}
@@ -135,6 +148,8 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		planted.FreedWhileLive, planted.FreedBeforeCheckpoint, planted.MergedWithoutCopy, planted.TransferFromApplied, planted.SnapshotNotSaved,
 		planted.ShrinkOntoDead, planted.MovedBeforeSettled, planted.StaleTarget, planted.WrongFounders, planted.TailNotRewritten,
 		planted.LostNodeAccepted,
+		planted.CopyAtOldCursor, planted.PreviousPassFreed, planted.CursorNotSaved, planted.StaleCut,
+		planted.WindowNotChecked, planted.TombstoneDroppedAtOnce, planted.LastBatchCleaned,
 	} {
 		t.Run(bug, func(t *testing.T) {
 			t.Parallel()
@@ -166,7 +181,7 @@ func nodesOf(seed uint64) int {
 
 // TestSimRepeatsExactly checks that two runs with the same seed produce identical reports.
 func TestSimRepeatsExactly(t *testing.T) {
-	o := Options{Seed: 42, Duration: 10 * time.Second}
+	o := Options{Seed: 42, Duration: 10 * time.Second, clients: allClients}
 	a, errA := run(t, o)
 	b, errB := run(t, o)
 	if !reflect.DeepEqual(a, b) || (errA == nil) != (errB == nil) {

@@ -25,9 +25,13 @@ type upgrade struct {
 func (u *upgrade) begin(from topics.Level) {
 	w := u.w
 	u.from = from
+	latest := w.o.Duration / 2
+	if w.o.clients == keyedClients {
+		latest = w.o.Duration / 5 // leave time for passes
+	}
 	for _, n := range w.nodes {
 		u.old[n.name], n.ranOld = true, from == 1
-		w.after(w.between(w.o.Duration/10, w.o.Duration/2), func() { u.install(n) })
+		w.after(w.between(w.o.Duration/10, latest), func() { u.install(n) })
 	}
 	w.after(time.Second, u.finish)
 }

@@ -31,6 +31,7 @@ type world struct {
 	churn   *churn
 	growth  *growth
 	fading  *fading
+	keyed   *keyed // nil if the run has no compacted topics
 	upgrade *upgrade
 	scaling *scaling
 	moves   *moves

@@ -122,6 +122,7 @@ func (c *checks) settled(n *node, before nodestatus.Storage) {
 			c.applied(n, raftnode.GroupID(id))
 		}
 	}
+	c.w.keyed.check(n)
 	if !c.w.calm && c.w.chance(0.1) {
 		n.after(c.w.between(0, 20*time.Millisecond), func() { nemesis{c.w}.crash(n, n.powerCut) })
 	}
