@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -116,11 +117,12 @@ func (a *app) checkCompactionLevel(ctx context.Context, restored []backup.Topic)
 			return nil
 		}
 	}
-	needs := fmt.Sprintf("topic %s is compacted, which needs feature level %d", restored[i].Object.Name, topics.CompactionLevel)
+	found := fmt.Sprintf("the cluster has level %d", level)
 	if level == 0 {
-		return fmt.Errorf("%s, but no node reports the cluster's level: %w", needs, errors.Join(errs...))
+		found = fmt.Sprintf("no node reports that level (%v)", cmp.Or(errs...))
 	}
-	return fmt.Errorf(`%s, but the cluster has level %d: upgrade all nodes and run "wiberctl rollout finish", or list the other topics; nothing was restored`, needs, level)
+	return fmt.Errorf(`topic %s is compacted, which needs feature level %d, but %s; nothing was restored: upgrade all nodes and run "wiberctl rollout finish", or list the other topics`,
+		restored[i].Object.Name, topics.CompactionLevel, found)
 }
 
 // restoredMessages returns the requests that restore a message or a batch, with the gap before it.

@@ -59,6 +59,13 @@ func TestCompactedTopicsCountOffsets(t *testing.T) {
 	}
 }
 
+func TestRemovalsFromCompactedTopicsCountOffsets(t *testing.T) {
+	t.Parallel()
+	if got := describeRemoval(v1alpha1.Removal{Messages: 1, Stored: 9, Gaps: true}); !strings.Contains(got, "1 of its 9 offsets") {
+		t.Error(got)
+	}
+}
+
 func TestAGroupMemberReportsOnlyExpiredOffsets(t *testing.T) {
 	t.Parallel()
 	for first, want := range map[int64]string{0: "", 3: "", 6: "offsets 3 to 5 were removed", 9: "offsets 3 to 8 were removed"} {

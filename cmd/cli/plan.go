@@ -139,5 +139,5 @@ func describeRemoval(r v1alpha1.Removal) string {
 	if r.Messages == 0 {
 		return fmt.Sprintf("Retention: topic %s is limited to %s; no message is removed now", r.Topic, limits)
 	}
-	return fmt.Sprintf("Deletes data: topic %s is limited to %s; about %d of its %d messages (%s) are removed", r.Topic, limits, r.Messages, r.Stored, bytesCell(r.Bytes))
+	return fmt.Sprintf("Deletes data: topic %s is limited to %s; about %d of its %d %s (%s) are removed", r.Topic, limits, r.Messages, r.Stored, strings.ToLower(countHeader(r.Gaps)), bytesCell(r.Bytes))
 }

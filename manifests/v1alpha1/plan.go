@@ -95,4 +95,6 @@ type Removal struct {
 	Bytes    uint64 `json:"bytes"`
 	// Stored is the number of messages that the topic has now.
 	Stored uint64 `json:"stored"`
+	// Gaps is set if Messages and Stored count offsets, because compaction may have removed messages.
+	Gaps bool `json:"gaps,omitempty"`
 }

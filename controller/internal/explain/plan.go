@@ -211,6 +211,7 @@ func (p *planner) removals(t *target, topic *v1alpha1.Topic, after *v1alpha1.Top
 			continue
 		}
 		removed := stored - kept(partition, lowered, p.now)
+		r.Gaps = r.Gaps || partition.Gaps
 		r.Stored += stored
 		r.Messages += removed
 		r.Bytes += uint64(float64(partition.Bytes) * float64(removed) / float64(stored))

@@ -37,7 +37,7 @@
  * @property {number} [bytesToCopy]
  * @property {{before: number, during: number, after: number}} [tolerance]
  * @property {{before: number, after: number}} [featureLevel]
- * @property {{topic: string, messages: number, bytes: number, stored: number}[]} [removals]
+ * @property {{topic: string, messages: number, bytes: number, stored: number, gaps?: boolean}[]} [removals]
  * @property {string[]} [blocked]
  * @property {string[]} [warnings]
  */

@@ -20,7 +20,7 @@ export function Plan({ plan }) {
     ${result === 'unchanged' && html`<p>The manifest has the same meaning as the stored one.</p>`}
     <ul>
       ${blocked.map((text) => note('bad', `${result === 'refused' ? 'Refused' : 'Blocked'}: ${text}`))}
-      ${removals.map((r) => note('bad', `Deletes about ${count(r.messages)} of ${plural(r.stored, 'message')} (${bytes(r.bytes)}) from ${r.topic}`))}
+      ${removals.map((r) => note('bad', `Deletes about ${count(r.messages)} of ${plural(r.stored, r.gaps ? 'offset' : 'message')} (${bytes(r.bytes)}) from ${r.topic}`))}
       ${level && level.after > level.before && note('busy', `Raises the feature level from ${level.before} to ${level.after}, which cannot be undone`)}
       ${warnings.map((text) => note('busy', text))}
       ${changes.map((c) => html`<li><code>${c.field}</code> ${c.old ?? html`<i>not set</i>`} → <b>${c.new ?? html`<i>not set</i>`}</b></li>`)}
