@@ -286,11 +286,8 @@ func (a *app) benchNodes(ctx context.Context, text *client.Client) (nodes []v1al
 		}
 		return nodes, true, err
 	}
-	for _, address := range given {
-		nodes = append(nodes, nodeAt(address))
-	}
 	all, err := text.Info(ctx)
-	return nodes, len(all) == len(nodes), err
+	return a.nodesAt(ctx, given), len(all) == len(given), err
 }
 
 // cpuSeconds returns the processor time that a node's process has used.

@@ -228,7 +228,26 @@ func nodeAddresses(nodes []v1alpha1.Node, name string) []string {
 func nodeAt(address string) v1alpha1.NodeSpec {
 	host, digits, _ := net.SplitHostPort(address)
 	port, _ := strconv.Atoi(digits)
-	return v1alpha1.NodeSpec{Host: host, HTTPPort: port + v1alpha1.HTTPPortOffset, KafkaPort: port + v1alpha1.KafkaPortOffset}
+	return v1alpha1.NodeSpec{ID: address, Host: host, Port: port, HTTPPort: port + v1alpha1.HTTPPortOffset, KafkaPort: port + v1alpha1.KafkaPortOffset}
+}
+
+// nodesAt is like nodeAt. But if the environment has both the nodes and a controller, as under
+// "wiberctl run", the ports are those that the controller lists.
+func (a *app) nodesAt(ctx context.Context, addresses []string) (nodes []v1alpha1.NodeSpec) {
+	var listed []v1alpha1.Node
+	if a.settings.From(config.Nodes) == "WIBER_NODES" && a.settings.From(config.Server) == "WIBER_SERVER" {
+		ctx, cancel := context.WithTimeout(ctx, helloTimeout)
+		defer cancel()
+		listed, _ = a.listedNodes(ctx) // the nodes must work without it
+	}
+	for _, address := range addresses {
+		n := nodeAt(address)
+		if i := slices.IndexFunc(listed, func(l v1alpha1.Node) bool { return l.Spec.Host == n.Host && l.Spec.Port == n.Port }); i >= 0 {
+			n.HTTPPort, n.KafkaPort = listed[i].Spec.HTTPPort, listed[i].Spec.KafkaPort
+		}
+		nodes = append(nodes, n)
+	}
+	return nodes
 }
 
 // greet connects to a node and returns its greeting. An error has the address and a short cause.

@@ -119,13 +119,8 @@ func askLevel(ctx context.Context, node *apiclient.Client, timeout time.Duration
 // httpNodes returns the nodes of --nodes, each with its address as id, or those of the controller.
 func (a *app) httpNodes(ctx context.Context) (nodes []v1alpha1.NodeSpec, err error) {
 	given, err := a.settings.Nodes()
-	for _, address := range given {
-		n := nodeAt(address)
-		n.ID = address
-		nodes = append(nodes, n)
-	}
-	if err != nil || len(nodes) > 0 {
-		return nodes, err
+	if err != nil || len(given) > 0 {
+		return a.nodesAt(ctx, given), err
 	}
 	listed, err := a.listedNodes(ctx)
 	for _, n := range listed {

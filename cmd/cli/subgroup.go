@@ -90,11 +90,8 @@ func subscribeTo(topics string) ([]kgo.Opt, error) {
 // nodeSpecs returns the nodes in --nodes or, by default, the nodes that the controller knows.
 func (a *app) nodeSpecs(ctx context.Context) (nodes []v1alpha1.NodeSpec, err error) {
 	given, err := a.settings.Nodes()
-	for _, address := range given {
-		nodes = append(nodes, nodeAt(address))
-	}
 	if err != nil || len(given) > 0 {
-		return nodes, err
+		return a.nodesAt(ctx, given), err
 	}
 	listed, err := a.listedNodes(ctx)
 	for i := range listed {

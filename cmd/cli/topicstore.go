@@ -52,8 +52,8 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 			continue
 		}
 		store := &topicStore{root: nodePath}
-		for _, address := range slices.Concat(given[i:], given[:i]) {
-			store.servers = append(store.servers, a.nodeClient(nodeAt(address)))
+		for _, n := range a.nodesAt(ctx, slices.Concat(given[i:], given[:i])) {
+			store.servers = append(store.servers, a.nodeClient(n))
 		}
 		return store, nil
 	}

@@ -161,6 +161,7 @@ spec: {partitions: 2}
 test "$BROKERS" = "$KAFKA_BOOTSTRAP_SERVERS" && echo "brokers=$BROKERS"
 wiberctl get cluster shop -o jsonpath='{.spec.allowFaults} {.spec.autoCreatePartitions}'
 wiberctl get topic orders -o name
+wiberctl pub orders tea >/dev/null && wiberctl backup "$(dirname "$WIBER_CONFIG")/backup" && wiberctl rollout finish
 exit 7
 `, 0o755)
 	cmd := r.command("-f", "files.yaml", "--env", "BROKERS", "--keep", "kept", "./script", "--help")
@@ -171,7 +172,7 @@ exit 7
 	}
 	defer third.Close()
 	cmd.Stdin, cmd.ExtraFiles = strings.NewReader("input"), []*os.File{third}
-	r.want(cmd, 7, "--help input invalid: true cluster=\n", "brokers=127.0.0.1:", "true 7", "topic/orders")
+	r.want(cmd, 7, "--help input invalid: true cluster=\n", "brokers=127.0.0.1:", "true 7", "topic/orders", "unchanged: no node supports a higher one")
 	r.awaitNothingLeft()
 	if names, _ := filepath.Glob(filepath.Join(r.work, "*")); len(names) != 4 {
 		t.Errorf("the working folder has more than the three files and the kept folder: %v", names)
