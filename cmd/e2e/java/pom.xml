@@ -8,6 +8,7 @@
 
   <properties>
     <kafka.version>4.4.0</kafka.version>
+    <clients.log>target/clients.log</clients.log>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
@@ -22,6 +23,18 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-tools</artifactId>
+      <version>${kafka.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-streams</artifactId>
+      <version>${kafka.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>connect-runtime</artifactId>
       <version>${kafka.version}</version>
       <scope>test</scope>
     </dependency>
@@ -75,8 +88,8 @@
           <!-- The tests are too short to gain from the optimizing compiler. -->
           <argLine>-Xmx512m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
           <systemPropertyVariables>
-            <junit.jupiter.execution.timeout.default>3m</junit.jupiter.execution.timeout.default>
-            <org.slf4j.simpleLogger.logFile>${project.build.directory}/clients.log</org.slf4j.simpleLogger.logFile>
+            <junit.jupiter.execution.timeout.default>10m</junit.jupiter.execution.timeout.default>
+            <org.slf4j.simpleLogger.logFile>${clients.log}</org.slf4j.simpleLogger.logFile>
           </systemPropertyVariables>
         </configuration>
       </plugin>

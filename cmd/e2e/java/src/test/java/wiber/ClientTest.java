@@ -51,8 +51,7 @@ class ClientTest {
     @Test
     void continuesAfterTheLeaderIsKilled() throws Exception {
         Cluster.createTopic("failover", 1);
-        int leader = Cluster.describe("failover").partitions().get(0).leader().id();
-        var node = ProcessHandle.of(Long.parseLong(Cluster.env("WIBER_TEST_PIDS").split(",")[leader - 1])).orElseThrow();
+        var node = Cluster.leader("failover");
         // Small batches keep many requests in flight when the leader dies.
         try (var producer = Cluster.producer(Map.of("batch.size", 200));
                 var consumer = Cluster.consumer("survivors", "failover", Map.of())) {

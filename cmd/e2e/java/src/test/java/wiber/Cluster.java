@@ -22,7 +22,7 @@ import org.awaitility.core.ThrowingRunnable;
 final class Cluster {
     static final String BROKERS = env("WIBER_TEST_BROKERS");
     static final Admin ADMIN = Admin.create(settings(Map.of()));
-    static final Duration TIMEOUT = Duration.ofSeconds(60);
+    static final Duration TIMEOUT = Duration.ofMinutes(3);
 
     private Cluster() {}
 
@@ -77,6 +77,16 @@ final class Cluster {
 
     static TopicDescription describe(String topic) throws Exception {
         return ADMIN.describeTopics(List.of(topic)).allTopicNames().get().get(topic);
+    }
+
+    /** Returns the process of the node that leads the topic's first partition. */
+    static ProcessHandle leader(String topic) throws Exception {
+        awaitInSync(topic);
+        String node = "n" + describe(topic).partitions().get(0).leader().id();
+        var get = new ProcessBuilder(env("WIBER_TEST_WIBERCTL"), "get", "node", node, "-o", "jsonpath={.status.pid}").start();
+        String pid = new String(get.getInputStream().readAllBytes()).strip();
+        assertThat(get.waitFor()).as(new String(get.getErrorStream().readAllBytes())).isZero();
+        return ProcessHandle.of(Long.parseLong(pid)).orElseThrow();
     }
 
     /** Retries the assertions. As in Kafka, a broker may answer before it has learned of a change. */

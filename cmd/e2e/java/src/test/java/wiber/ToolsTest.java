@@ -38,7 +38,9 @@ class ToolsTest {
         }
         topics.run("--delete --topic made");
         eventually(() -> assertThat(topics.run("--list").lines()).doesNotContain("made"));
-        assertThat(topics.run(1, "--create --topic compacted --config cleanup.policy=compact")).contains("cleanup.policy");
+        topics.run("--create --topic compacted --config cleanup.policy=compact");
+        eventually(() -> assertThat(topics.run("--describe --topic compacted")).contains("cleanup.policy=compact"));
+        assertThat(topics.run(1, "--create --topic tiered --config remote.storage.enable=true")).contains("remote.storage.enable");
     }
 
     @Test
