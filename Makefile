@@ -67,8 +67,14 @@ test: ## all tests; lists the slowest and the skipped ones, and installs nothing
 	@$(GO) test -json -timeout 30m $(JOBS) $(TESTFLAGS) $(patsubst work,$(SLOWEST) work,$(PKG)) | $(REPORT) $(REPORTFLAGS)
 
 .PHONY: test-java
-test-java: ## Kafka's Java client, its tools and Spring Kafka, with Maven and JDK 17 or later; or only TESTS=ToolsTest#topics
+test-java: ## Kafka's Java client, its tools, Spring Kafka, Streams and Connect, with Maven and JDK 17 or later; or only TESTS=ToolsTest#topics
 	WIBER_JAVA_TESTS='$(TESTS)' $(GO) test -tags long -count=1 -v -timeout 30m -run '^TestJava' ./cmd/e2e
+
+.PHONY: test-python
+test-python: ## Quix Streams and Faust, which it installs in bin/python, with Python 3.11 or later
+	python3 -m venv bin/python
+	bin/python/bin/pip install --quiet --disable-pip-version-check -r cmd/e2e/testdata/python/requirements.txt
+	WIBER_PYTHON='$(CURDIR)/bin/python/bin/python' $(GO) test -tags long -count=1 -v -timeout 30m -run '^TestPythonStreamProcessors$$' ./cmd/e2e
 
 .PHONY: verify-kafka
 verify-kafka: ## wiberctl verify against three brokers of Apache Kafka 4 whose leader is killed: KAFKA_LIBS=kafka/libs
