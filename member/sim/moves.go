@@ -159,7 +159,10 @@ func (m *moves) changed(before *topics.Layout) {
 func (m *moves) moved(g raftnode.GroupID) {
 	want, confs := m.layout.Target.Voters, m.confs[g]
 	first := len(confs) // from this configuration on, only the learners have changed
-	for first > 0 && slices.Equal(confs[first-1].Voters, want) && len(confs[first-1].VotersOutgoing) == 0 {
+	arrived := func(c conf) bool { // a change of several learners is a joint one
+		return slices.Equal(c.Voters, want) && (len(c.VotersOutgoing) == 0 || slices.Equal(c.VotersOutgoing, want))
+	}
+	for first > 0 && arrived(confs[first-1]) {
 		first--
 	}
 	// After the catalogue has settled, it may get and lose learners: the nodes that enter while shards move.
