@@ -287,7 +287,7 @@ func (c *checks) applied(n *node, group raftnode.GroupID) {
 // closed records a node's closed timestamp for a group, and checks that it does not decrease within
 // a term.
 func (c *checks) closed(n *node, g raftnode.GroupID) {
-	now := closed{term: n.engine.Status()[g].Term, ts: n.engine.Closed(uint64(g)), applied: n.engine.LastStamp(g).TS}
+	now := closed{term: n.engine.Leadership(uint64(g)).Term, ts: n.engine.Closed(uint64(g)), applied: n.engine.LastStamp(g).TS}
 	if before := n.closed[g]; before.term == now.term && now.ts < before.ts {
 		c.fail("%s: the closed timestamp of group %s went back from %d to %d in term %d", n.name, g, before.ts, now.ts, now.term)
 	}
@@ -474,7 +474,7 @@ func (c *checks) joined(n *node, m *member.Membership) {
 	}
 }
 
-// atRest reports whether all wanted nodes are in the same state.
+// atRest reports whether all wanted nodes are in the same state, which is the newest.
 func (c *checks) atRest() bool {
 	nodes := c.w.wanted()
 	for id := range raftnode.GroupID(c.w.o.Shards + 1) {
@@ -489,6 +489,9 @@ func (c *checks) atRest() bool {
 				return false
 			}
 			chain, at = ch, index
+		}
+		if c.entries[indexKey{id, at + 1}] != nil {
+			return false // a node that has left since had applied more
 		}
 	}
 	return true

@@ -173,7 +173,7 @@ func (k *keyed) publish() {
 			}
 		})
 	}
-	if !t.Spec.Compacted() {
+	if !t.Spec.Compacted() && b.id == "" { // the second attempt may reach a node with an older catalogue
 		b.plainIn = t.Generation
 	}
 	k.send(n, b)
