@@ -158,7 +158,7 @@ func (m *moves) changed(before *topics.Layout) {
 // that even after a power failure.
 func (m *moves) moved(g raftnode.GroupID) {
 	want, confs := m.layout.Target.Voters, m.confs[g]
-	first := len(confs) // from this configuration on, only the learners have changed
+	first := len(confs)            // from this configuration on, only the learners have changed
 	arrived := func(c conf) bool { // a change of several learners is a joint one
 		return slices.Equal(c.Voters, want) && (len(c.VotersOutgoing) == 0 || slices.Equal(c.VotersOutgoing, want))
 	}
