@@ -170,6 +170,9 @@ func parseAny(line []byte) (_ *wire.Message, stored batch.Batch, _ error) {
 	m.Offset, m.Gap = s.Offset, s.Gap
 	m.Stamp = wire.Stamp{TS: s.TS, Eps: s.Eps, Lamport: s.Lamport}
 	switch {
+	case s.Batch == nil && m.Value == nil && m.Null:
+		m.Value = []byte{}
+		return m, nil, nil
 	case s.Batch == nil && m.Value == nil && m.Gap > 0 && m.Gap <= min(m.Offset, maxGap):
 		return gapBefore(m), nil, nil
 	case s.Batch == nil && m.Value == nil:

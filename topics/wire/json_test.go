@@ -93,8 +93,10 @@ func FuzzParseMessage(f *testing.F) {
 
 func TestParseMessageIsStrict(t *testing.T) {
 	for text, want := range map[string]string{
-		`{"value":"x"}`:                  "value=x",
-		` {"value" : "" , "key" : "" } `: "value= key=",
+		`{"key":"tea","null":true}`:                                                                     "value= key=tea",
+		`{"key":"tea","null":false}`:                                                                    "neither value nor valueBase64",
+		`{"value":"x"}`:                                                                                 "value=x",
+		` {"value" : "" , "key" : "" } `:                                                                "value= key=",
 		`{"valueBase64":"AAE=","keyBase64":"/w==","idBase64":"/g="}`:                                    "not base64",
 		`{"valueBase64":"AAE=","keyBase64":"/w==","idBase64":"/g=="}`:                                   "value=\x00\x01 key=\xff id=\xfe",
 		`{"value":"x","id":"i","headers":{"b":"2","a":"1"}}`:                                            "value=x id=i b=2 a=1",

@@ -21,7 +21,7 @@ import (
 func MaxJSON(message int) int { return 6*message + 64<<10 }
 
 // ParseMessage parses the JSON of a message to be published. The text has the format that
-// AppendJSON writes, and must have the field value or valueBase64:
+// AppendJSON writes, and must have the field value or valueBase64, unless null is true:
 //
 //	{"key":"…","id":"…","headers":{"…":"…"},"value":"…"}
 //
@@ -68,6 +68,8 @@ func ParseMessage(text []byte) (*Message, *Error) {
 		return nil, err
 	case filled != "" && !wasRead:
 		return nil, Errorf(Syntax, "%s is set by the cluster; give topic and partition outside the message, as in orders/2", filled)
+	case m.Value == nil && m.Null:
+		m.Value = []byte{}
 	case m.Value == nil:
 		return nil, Errorf(Syntax, "the message has neither value nor valueBase64")
 	case m.Null && len(m.Value) > 0:
