@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -394,6 +395,9 @@ func (d *decoder) structure(n *yaml.Node, v reflect.Value, path string, depth in
 			least := any(1)
 			if _, ok := field.Interface().(v1alpha1.Duration); ok {
 				least = v1alpha1.MinRetentionAge
+				if v.Type() == reflect.TypeFor[v1alpha1.Compaction]() {
+					least = time.Millisecond
+				}
 			}
 			d.errorf(key.Line, at, "is %v; the minimum is %v", field.Interface(), least)
 		}

@@ -154,13 +154,18 @@ func TestCompactedTopicIsRestored(t *testing.T) {
 		t.Errorf("restore printed %s", got)
 	}
 	all := client.HistoryOptions{From: wire.OffsetPosition(0)}
-	if got, want := restored.history("", "", all), old.history("", "", all); got != want || strings.Count(got, " null tombstone | \n") != 1 {
+	if got, want := restored.history("", "", all), old.history("", "", all); got != want || strings.Count(got, "t tombstone | \n") != 1 {
 		t.Errorf("restored:\n%s\noriginal:\n%s", got, want)
 	}
 	for offset, want := range map[uint64]string{4: "a@4 was compacted", 11: "RANGE"} {
 		if got := restored.history("", "", client.HistoryOptions{From: wire.OffsetPosition(offset), Until: wire.OffsetPosition(offset + 1)}); !strings.HasPrefix(got, want) {
 			t.Errorf("history a@%d printed %s", offset, got)
 		}
+	}
+	if _, _, err := restored.run(nil, func(ctx context.Context, a *app) error {
+		return a.history(ctx, "a/0", "", client.HistoryOptions{From: wire.OffsetPosition(4), Until: wire.OffsetPosition(5)}, nil)
+	}); err == nil {
+		t.Error("history of a compacted offset succeeds")
 	}
 	restored.produce(kgo.NoCompression(), "r=11") // the policy is restored too
 	restored.await("n1", "5,7,,10,11,")

@@ -3,7 +3,6 @@ package cli
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"net/url"
 	"slices"
 	"strconv"
@@ -74,19 +73,26 @@ func newTombstones(ctx context.Context, c *client.Client) *tombstones {
 	return &tombstones{ctx: ctx, client: c, compacted: map[string]bool{}}
 }
 
-// mark adds the word tombstone to a line that ends with what appendMessage has appended for m.
+// mark replaces the word null by tombstone in a line that ends with what appendMessage has appended for m.
 func (t *tombstones) mark(line []byte, m *wire.Message, format string) []byte {
 	if t == nil || format != "" || !m.Null || m.Key == nil {
 		return line
 	}
 	if _, known := t.compacted[m.Topic]; !known {
-		limited, cancel := context.WithTimeout(t.ctx, helloTimeout)
-		defer cancel()
-		lines, _ := t.client.Topics(limited, m.Topic) // without an answer, the line says only null
-		t.compacted[m.Topic] = slices.ContainsFunc(lines, func(l wire.TopicLine) bool { return l.Gaps })
+		t.compacted[m.Topic], _ = everCompacted(t.ctx, t.client, m.Topic) // without an answer, the line says null
 	}
 	if !t.compacted[m.Topic] {
 		return line
 	}
-	return fmt.Appendf(bytes.TrimSuffix(line, []byte(beforeValue)), " tombstone%s", beforeValue)
+	at := bytes.LastIndex(line, []byte("null"))
+	return slices.Replace(line, at, at+len("null"), []byte("tombstone")...)
+}
+
+// everCompacted asks a node whether a topic, given as TOPIC[/PARTITION], is or was compacted.
+func everCompacted(ctx context.Context, c *client.Client, topic string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
+	defer cancel()
+	name, _, _ := strings.Cut(topic, "/")
+	lines, err := c.Topics(ctx, name)
+	return slices.ContainsFunc(lines, func(l wire.TopicLine) bool { return l.Gaps }), err
 }

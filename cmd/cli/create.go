@@ -39,6 +39,8 @@ var retentionFlags = []string{"retention-age", "retention-bytes", "retention-mes
 // compactionFlags are the flags for the settings of a compaction policy.
 var compactionFlags = []string{"compaction-min-lag", "compaction-max-lag", "keep-tombstones", "dirty-percent", "compaction-interval"}
 
+var errNoPolicy = errors.New("--compaction is required for the settings of compaction: add --compaction Compact or --compaction CompactAndExpire")
+
 // createCommand creates a topic with the settings that are given as flags, or the objects in files.
 func (a *app) createCommand() *cobra.Command {
 	o := createOptions{applyOptions: applyOptions{create: true}, spec: v1alpha1.DefaultTopicSpec()}
@@ -70,6 +72,9 @@ error, and the others are created. For faults, see "wiberctl create fault --help
 				return orOtherPort(a.apply(cmd.Context(), o.applyOptions))
 			}
 			t, err := o.topic(args)
+			if err == nil {
+				err = o.checkCompaction(cmd)
+			}
 			if err == nil {
 				err = checkDryRun(o.dryRun)
 			}
@@ -127,6 +132,38 @@ func checkCreateFiles(cmd *cobra.Command, args []string) error {
 		}
 	}
 	return nil
+}
+
+// checkCompaction refuses compaction flags that are 0, which in a spec means that they are not set.
+func (o *createOptions) checkCompaction(cmd *cobra.Command) error {
+	c, given := o.spec.Compaction, cmd.Flags().Changed
+	if c.Policy == "" && slices.ContainsFunc(compactionFlags, given) {
+		return errNoPolicy
+	}
+	for _, f := range []struct {
+		name, least string
+		zero        bool
+	}{
+		{"compaction-max-lag", "1ms", c.MaxLag == 0},
+		{"keep-tombstones", "1ms", c.KeepTombstones == 0},
+		{"dirty-percent", "1", c.DirtyPercent == 0},
+		{"compaction-interval", "1ms", c.Interval == 0},
+	} {
+		if f.zero && given(f.name) {
+			return fmt.Errorf("--%s: must not be 0; the minimum is %s; omit it to use the default", f.name, f.least)
+		}
+	}
+	return nil
+}
+
+// spelled returns the choice that differs from value only in case, or else value.
+func spelled[T ~string](value T, choices ...T) T {
+	for _, choice := range choices {
+		if strings.EqualFold(string(choice), string(value)) {
+			return choice
+		}
+	}
+	return value
 }
 
 // durationInto returns the parser of a flag whose value is a duration.
@@ -191,6 +228,12 @@ func (o *createOptions) topic(args []string) (*v1alpha1.Topic, error) {
 	}
 	t := v1alpha1.NewTopic()
 	t.Name, t.Spec = args[1], o.spec
+	c := &t.Spec.Compaction
+	if c.Policy == "" && *c != (v1alpha1.Compaction{}) {
+		return nil, errNoPolicy
+	}
+	c.Policy = spelled(c.Policy, v1alpha1.Compact, v1alpha1.CompactAndExpire)
+	t.Spec.DeletionPolicy = spelled(t.Spec.DeletionPolicy, v1alpha1.DeletionRetain, v1alpha1.DeletionDelete)
 	if errs := t.Validate(); len(errs) > 0 {
 		return nil, errors.New(topicFlags.Replace(errs.Error()))
 	}

@@ -49,7 +49,8 @@ With --key or --grep it searches the whole range, and prints only the messages w
 key, or whose value matches the regular expression. --last and --limit then count matching
 messages. To search a single partition, specify it, as in orders/3.
 
-With @OFFSET, as in receipts, it prints that one message, or says that it was compacted.`,
+With @OFFSET, as in receipts, it prints that one message, or fails if it has expired or
+was compacted.`,
 		Example: `  wiberctl history orders --last 10
   wiberctl history orders/3 --from 100 --until 200 -o json
   wiberctl history orders/3@42
@@ -161,6 +162,11 @@ func (a *app) history(ctx context.Context, topic, node string, options client.Hi
 	p := &printer{out: a.stdout, format: a.output, tombstones: newTombstones(ctx, c)}
 	printed, next, err := s.each(ctx, options, p.message)
 	a.stdout.flush() // so that the output appears before the notes on standard error
+	if err == nil && printed == 0 && match == nil && isOneOffset(options) {
+		if compacted, _ := everCompacted(ctx, c, topic); compacted {
+			return fmt.Errorf("%s@%d was compacted: a later message has replaced it, or its key was deleted", topic, options.From.Offset)
+		}
+	}
 	switch {
 	case err != nil:
 		return inFlags(err)
@@ -170,8 +176,6 @@ func (a *app) history(ctx context.Context, topic, node string, options client.Hi
 			flag = "--until"
 		}
 		fmt.Fprintf(a.stderr, "limit reached; continue with %s %s\n", flag, next)
-	case printed == 0 && match == nil && isOneOffset(options):
-		fmt.Fprintf(a.stderr, "%s@%d was compacted: a later message has replaced it, or its key was deleted.\n", topic, options.From.Offset)
 	case printed > 0 || a.output != "":
 	case match != nil:
 		fmt.Fprintln(a.stderr, "No messages match. --key compares the whole key; --grep searches the values, and (?i) before the text ignores case.")

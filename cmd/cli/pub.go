@@ -189,6 +189,8 @@ func (f *pubFlags) message(topic string, fromStdin bool) (client.Message, error)
 		return m, errors.New("--json reads messages from standard input and takes no TEXT")
 	case f.json && (f.hasKey || f.hasID || len(f.headers) > 0):
 		return m, errors.New("--json reads keys, ids and headers from standard input: remove --key, --id and --header")
+	case f.hasSeparator && f.tombstone:
+		return m, errors.New("--tombstone deletes one key and does not read standard input: use --key instead of --key-separator")
 	case f.hasSeparator && !fromStdin:
 		return m, errors.New("--key-separator only applies to standard input: use --key for the key of a TEXT")
 	case f.hasSeparator && (f.json || f.hasKey):
@@ -326,6 +328,11 @@ func (a *app) pub(ctx context.Context, f pubFlags, topic string, next func() (nu
 	if err != nil {
 		return err
 	}
+	if f.tombstone {
+		if compacted, err := everCompacted(ctx, c, topic); err == nil && !compacted {
+			a.warn([]string{fmt.Sprintf("topic %s is not compacted, so the tombstone is stored as a null value and deletes nothing", topic)})
+		}
+	}
 	if refused > 0 {
 		return fmt.Errorf("%ss not stored because of duplicate ids: %d; all others are acknowledged", noun, refused)
 	}
@@ -444,7 +451,11 @@ func outcomeError(r outcome, noun string, several bool, behind int) error {
 	if !several {
 		return r.Err
 	}
-	err := fmt.Errorf("%s %d: %w; the %d before it are acknowledged", noun, r.number, r.Err, r.N-1)
+	before := fmt.Sprintf("the %d before it are acknowledged", r.N-1)
+	if r.N == 1 && strings.Contains(r.Err.Error(), "is compacted") { // scripts may match the text for other topics
+		before = "nothing was published before it"
+	}
+	err := fmt.Errorf("%s %d: %w; %s", noun, r.number, r.Err, before)
 	if behind > 0 {
 		err = fmt.Errorf("%w, and %d after it may have been stored: check the topic before you send them again", err, behind)
 	}

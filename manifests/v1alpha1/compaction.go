@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Compaction makes a topic keep only the newest message of each key. Every message then needs a key,
-// and a null value deletes its key.
+// Compaction is a policy and its settings. With a policy, every message needs a key, and a null value
+// deletes its key.
 //
 // A change of the topic that omits Compaction keeps it, because earlier programs do not know it. To
 // remove it, use CompactionNone. A setting that is 0 takes its value from the annotation of the
@@ -21,7 +21,7 @@ type Compaction struct {
 	// MinLag is how long a message is kept even if it was replaced.
 	MinLag Duration `json:"minLag,omitempty"`
 	// MaxLag is the age of an uncleaned message at which its partition is cleaned, whatever
-	// DirtyPercent is. By default there is no such limit.
+	// DirtyPercent is. By default there is no such limit. The newest batch is never cleaned.
 	MaxLag Duration `json:"maxLag,omitempty" written:"positive"`
 	// KeepTombstones is how long a null value is kept after it was first cleaned. The default is 24h.
 	KeepTombstones Duration `json:"keepTombstones,omitempty" written:"positive"`

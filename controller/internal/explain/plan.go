@@ -165,8 +165,8 @@ func (p *planner) planTopic(t *target, topic *v1alpha1.Topic) (entry v1alpha1.Ob
 			return entry, err
 		}
 		entry.Result, t.planned[topic.Name] = string(result), true
+		entry.Warnings = nodeapi.SpecWarnings(old, topic)
 		if old != nil {
-			entry.Warnings = nodeapi.SpecWarnings(old, topic)
 			topic = topic.AsStored(old)
 			entry.Changes = changes(old.ObjectMeta, topic.ObjectMeta, old.Spec, topic.Spec)
 			entry.Removals = p.removals(t, old, &topic.Spec)

@@ -113,10 +113,7 @@ func (b *Backend) putTopic(ctx context.Context, cluster string, t *v1alpha1.Topi
 	if err != nil {
 		return apiserver.Put{}, err
 	}
-	var warnings []string
-	if old != nil {
-		warnings = topicWarnings(old, t, cl.Spec.Retention)
-	}
+	warnings := topicWarnings(old, t, cl.Spec.Retention)
 	if dryRun {
 		return apiserver.Put{Object: t.AsStored(old), Result: string(result), Warnings: warnings}, nil
 	}
@@ -177,13 +174,25 @@ func Admit(old, t *v1alpha1.Topic) (store.Result, error) {
 }
 
 // SpecWarnings returns warnings about the partitions and the compaction policy that the topic old
-// gets when t is applied.
+// gets when t is applied. For a new topic, old is nil.
 func SpecWarnings(old, t *v1alpha1.Topic) (warnings []string) {
 	warn := func(format string, args ...any) {
 		warnings = append(warnings, "topic "+t.Name+" "+fmt.Sprintf(format, args...))
 	}
+	after := t.AsStored(old).Spec
+	if limits := after.Retention.Finite().Limits(); after.Compaction.Policy == v1alpha1.Compact && len(limits) > 0 &&
+		(old == nil || !old.Spec.Compacted() || old.Spec.Retention != after.Retention) {
+		warn("has a retention of %s, which does not apply with the compaction policy Compact; to apply it, use CompactAndExpire", strings.Join(limits, ", "))
+	}
+	if old == nil {
+		return warnings
+	}
 	if t.Spec.Partitions > old.Spec.Partitions {
-		warn("gets more partitions: new messages of some keys go to other partitions than before")
+		stale := ""
+		if after.Compacted() {
+			stale = "; their old values stay in the old partition, where later values and tombstones do not replace them"
+		}
+		warn("gets more partitions: new messages of some keys go to other partitions than before%s", stale)
 	}
 	switch was, policy := old.Spec.Compaction.Policy, t.Spec.Compaction.Policy; {
 	case policy == was:
@@ -205,6 +214,9 @@ func SpecWarnings(old, t *v1alpha1.Topic) (warnings []string) {
 // topicWarnings returns warnings about effects of a topic's new spec that the user may not expect.
 func topicWarnings(old, t *v1alpha1.Topic, defaults v1alpha1.Retention) []string {
 	warnings := SpecWarnings(old, t)
+	if old == nil {
+		return warnings
+	}
 	before, after := old.Spec.Limits(defaults), t.AsStored(old).Spec.Limits(defaults)
 	if lowered := after.StricterThan(before).Limits(); len(lowered) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the retention of topic %s is lowered to %s: older messages will be removed", t.Name, strings.Join(lowered, ", ")))
