@@ -66,15 +66,21 @@ func TestSimSeeds(t *testing.T) {
 		first, seeds = one, 1
 	}
 	seconds, scaling := setting(t, "WIBER_SIM_SECONDS", 30), setting(t, "WIBER_SIM_SCALING", 0) != 0
-	again, clients := "sim", allClients
+	again, compaction := "sim", setting(t, "WIBER_SIM_COMPACTION", 0) != 0
 	if scaling {
 		again = "sim-scaling"
 	}
-	if setting(t, "WIBER_SIM_COMPACTION", 0) != 0 {
-		again, clients = "sim-compaction", keyedClients
+	if compaction {
+		again = "sim-compaction"
 	}
 	var sum Report
 	for seed := first; seed < first+seeds; seed++ {
+		clients := plainClients
+		if compaction {
+			clients = keyedClients
+		} else if seed%3 == 1 {
+			clients = allClients
+		}
 		r, err := run(t, Options{Seed: seed, Nodes: nodesOf(seed), Duration: time.Duration(seconds) * time.Second, Scaling: scaling, clients: clients})
 		sum.Add(r)
 		if err != nil {
@@ -115,7 +121,7 @@ func TestSimSeeds(t *testing.T) {
 		"superseded moves", "growths of the cluster", "shrinks to one node", "replacements of a name",
 		"removed nodes", "retired folders", "nodes started before their layout",
 	}
-	if clients == allClients {
+	if !compaction {
 		expected = append(expected, others...)
 	}
 	for _, what := range expected {
