@@ -280,7 +280,7 @@ func TestAPassTakesMoreWhileItsWritersAreAhead(t *testing.T) {
 	if m.put("aaaaaaaaaa"); unanswered() != 4 {
 		t.Fatalf("behind: %d unanswered copies, want 4", len(m.pending))
 	}
-	for range 12 {
+	for range 14 {
 		m.answer(false)
 		unanswered()
 	}

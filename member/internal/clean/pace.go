@@ -10,7 +10,8 @@ type pace struct {
 	// even is the size that the partition has if, since the pass became due, its writers have added as
 	// much as the pass has copied.
 	even atomic.Int64
-	// slack is how far the writers may be ahead. It covers what they add while the pass only reads.
+	// slack is how far the writers may be ahead. It covers what moderate writers add while the pass only
+	// reads. Once they exceed it, it is 0, so that the next pass does not begin with their lead.
 	slack int64
 }
 
@@ -25,6 +26,10 @@ func (p *pace) applied(bytes, replaced int64) { p.even.Add(2*bytes - replaced) }
 
 // unanswered returns how many bytes of copies may be unanswered now.
 func (p *pace) unanswered(partitionBytes uint64, l *Limits) int64 {
-	behind := int64(partitionBytes) - p.even.Load() - p.slack
+	behind := int64(partitionBytes) - p.even.Load()
+	if behind <= p.slack {
+		return int64(l.UnansweredBytes)
+	}
+	p.slack = 0
 	return max(int64(l.UnansweredBytes), min(behind, int64(l.CatchUpBytes)))
 }
