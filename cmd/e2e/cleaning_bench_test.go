@@ -74,7 +74,7 @@ func BenchmarkStorageCleaningIdle(b *testing.B) {
 			m.start(node)
 		}
 		m.ready(m.names...)
-		m.caughtUp(m.names...)
+		wait(10 * time.Second) // the leadership of the shards moves back to the preferred nodes
 		before := map[string]float64{}
 		for _, node := range m.names {
 			before[node], _ = m.memory(node)

@@ -343,8 +343,10 @@ func TestTheTableStaysWithinItsMemory(t *testing.T) {
 			t.Fatalf("%d keys take %d bytes", n+1, size)
 		}
 	}
+	table.replace(key(7))
+	newest := table.newest()
 	for i := range n + 1 {
-		if table.names(key(i), i) != (i < n) {
+		if newest.has(i) != (i < n && i != 7) {
 			t.Fatalf("key %d of %d has the wrong offset", i, n)
 		}
 	}

@@ -33,9 +33,11 @@ type window struct {
 	keepUS uint64 // how long tombstones are kept
 
 	phase      phase
-	start, end uint64 // end is the goal until the table is full
-	checkEnd   uint64 // checking ends with the range that reaches this offset
-	table      table
+	start, end uint64    // end is the goal until the table is full
+	checkEnd   uint64    // checking ends with the range that reaches this offset
+	table      table     // while filling and checking
+	keys       [64]keyAt // buffer of eachKey
+	newest     offsets   // while copying
 
 	next     uint64               // the offset at which the phase continues
 	ranges   []topics.StoredBatch // those from next on that were read already
@@ -95,7 +97,7 @@ func (w *window) abandon() {
 	w.drain()
 }
 
-func (w *window) drain() { w.phase, w.ranges, w.table = draining, nil, table{} }
+func (w *window) drain() { w.phase, w.ranges, w.table, w.newest = draining, nil, table{}, offsets{} }
 
 // read reads the next ranges. It abandons the window if the partition was trimmed or deleted, or if
 // late copies of an earlier attempt have changed its ranges.
@@ -141,6 +143,7 @@ func (w *window) take(r *topics.StoredBatch, elapsedUS uint64) (err error) {
 	switch {
 	case w.phase == checking && next >= w.checkEnd:
 		w.phase, w.next, w.ranges = copying, w.start, nil
+		w.newest, w.table = w.table.newest(), table{}
 	case w.phase == copying && next >= w.end:
 		w.flush()
 		w.drain()
@@ -154,10 +157,7 @@ func (w *window) fill(r *topics.StoredBatch) (fits bool, err error) {
 		w.table.limit = max(w.o.Keys, batch.Batch(r.Batch).Count()) // a window has at least one batch
 	}
 	fits = true
-	err = w.eachKey(r, func(rec *batch.Record, offset uint64) bool {
-		fits = w.table.put(hashKey(rec.Key), offset)
-		return fits
-	})
+	err = w.eachKey(r, func(k keyAt) { fits = fits && w.table.put(k.key, k.offset) })
 	return fits, err
 }
 
@@ -165,21 +165,25 @@ func (w *window) check(r *topics.StoredBatch) error {
 	if planted.Bug == planted.WindowNotChecked {
 		return nil
 	}
-	return w.eachKey(r, func(rec *batch.Record, _ uint64) bool {
-		w.table.replace(hashKey(rec.Key))
-		return true
-	})
+	return w.eachKey(r, func(k keyAt) { w.table.replace(k.key) })
 }
 
-// eachKey calls f for the records of a range that have a key, until f returns false.
-func (w *window) eachKey(r *topics.StoredBatch, f func(rec *batch.Record, offset uint64) bool) error {
+// eachKey calls f for the records of a range that have a key.
+func (w *window) eachKey(r *topics.StoredBatch, f func(keyAt)) error {
 	if r.Batch == nil {
 		return nil
 	}
 	it := batch.Iterate(r.Batch, batch.MaxUnpackedBytes)
-	for it.Next() {
-		if rec := it.Record(); rec.Key != nil && !f(rec, r.Base+uint64(rec.OffsetDelta)) {
-			break
+	for it.More() {
+		keys := w.keys[:0]
+		for len(keys) < len(w.keys) && it.Next() {
+			if rec := it.Record(); rec.Key != nil {
+				keys = append(keys, keyAt{hashKey(rec.Key), r.Base + uint64(rec.OffsetDelta)})
+			}
+		}
+		w.table.prefetch(keys)
+		for _, k := range keys {
+			f(k)
 		}
 	}
 	w.unpacked += it.Memory()
@@ -236,7 +240,7 @@ func (w *window) survivors(r *topics.StoredBatch, dropTombstones bool) (kept bat
 			return false
 		case rec.Key == nil:
 			return true
-		case rec.Value == nil && dropTombstones, !w.table.names(hashKey(rec.Key), offset):
+		case rec.Value == nil && dropTombstones, !w.newest.has(offset):
 			return false
 		}
 		tombstones = tombstones || rec.Value == nil
